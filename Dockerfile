@@ -1,5 +1,5 @@
 # One image with the server and the operator: docker build --tag entangle .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --locked --profile dist \

@@ -23,6 +23,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: actions/cache@v4
         with:
           path: |

@@ -19,11 +19,21 @@ jobs:
           fetch-depth: 0 # the upgrade test builds an earlier commit
           persist-credentials: false
       - uses: ./.github/actions/rust
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends valgrind
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/ledger/go/go.mod
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - run: .ci/long
         env:
           PRODUCT_SECONDS: 60 # the next job runs the full hour
@@ -36,6 +46,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: .ci/long prepare product
       - uses: actions/upload-artifact@v4
         if: ${{ failure() }}
@@ -54,6 +67,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: rustup target add aarch64-unknown-linux-gnu
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
       - name: Allow user namespaces
@@ -69,6 +85,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: cargo install --debug --locked --version 0.20.2 cargo-deny
       - run: cargo deny check advisories
       - run: cargo deny --manifest-path operator/Cargo.toml check advisories

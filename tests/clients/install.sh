@@ -4,7 +4,7 @@
 #   virtual environments   boto3, aws-cli, s3cmd (requirements.txt); minio-py, mountpoint (sdks/); tables (tables/); model (model/)
 #   conda-forge            mc, s5cmd, restic, s3fs, nginx, pyarrow, terraform (OpenTofu and the AWS provider), kubernetes; needs micromamba
 #   built from source      kopia, thanos; needs Go
-#   npm                    javascript; needs Node.js 20
+#   npm                    javascript; needs Node.js 26
 #   the system's packages  rclone, haproxy, samtools, hdf5, libs3
 #
 #   install.sh [CLIENT...]    all of them without arguments

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `entangle import` from a real MinIO and a real SeaweedFS. Needs micromamba and Python 3.11.
+# `entangle import` from a real MinIO and a real SeaweedFS. Needs micromamba and Python 3.14.
 # Usage: tests/import/run.sh [CHECK...], or tests/import/run.sh speed for a benchmark beside rclone and mc.
 # tests/import/run.sh applications [javascript|java|dvc]... runs applications of MinIO against both stores.
 #

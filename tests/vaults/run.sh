@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Three members over MinIO, SeaweedFS and Azurite, under the load and the linearizability checker of `cluster`.
 # Usage: tests/vaults/run.sh [DIRECTORY with the binaries entangle and cluster]. Without one, release binaries are built.
-# Needs micromamba and Node.js 20. VAULT_OBJECTS sets the objects per bucket; VAULT_HUGE_MIB adds one large object.
+# Needs micromamba and Node.js 26. VAULT_OBJECTS sets the objects per bucket; VAULT_HUGE_MIB adds one large object.
 # VAULT_STEPS selects from "faults links google backups".
 set -euo pipefail
 binaries=${1:+$(realpath "$1")}

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use autopilot::{Access, Observer, Pilot, Report, Round, Statistics};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use types::ReplicaId;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use autopilot::{Access, Load, Member, Network, Observer};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 use rand_distr::{Distribution as _, Poisson};

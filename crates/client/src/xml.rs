@@ -47,11 +47,11 @@ impl Element {
                     }
                     (root, _) => return root.ok_or_else(|| invalid(&"it has no root")),
                 },
-                Event::Text(text) => text.decode().map_err(|error| invalid(&error))?,
-                Event::CData(text) => text.decode().map_err(|error| invalid(&error))?,
+                Event::Text(text) => text.into_inner(),
+                Event::CData(text) => text.into_inner(),
                 Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(|error| invalid(&error))? {
                     Some(character) => character.to_string().into(),
-                    None => resolve_predefined_entity(&String::from_utf8_lossy(&reference))
+                    None => resolve_predefined_entity(&reference)
                         .ok_or_else(|| invalid(&"it has an unknown entity"))?
                         .into(),
                 },
@@ -88,6 +88,6 @@ impl Element {
     }
 
     fn named(start: &BytesStart<'_>) -> Self {
-        Self { name: String::from_utf8_lossy(start.local_name().as_ref()).into_owned(), ..Self::default() }
+        Self { name: start.local_name().as_ref().to_owned(), ..Self::default() }
     }
 }

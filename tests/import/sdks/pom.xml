@@ -4,6 +4,9 @@
   <groupId>entangle</groupId>
   <artifactId>minio-sdk-calls</artifactId>
   <version>0</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>io.minio</groupId>

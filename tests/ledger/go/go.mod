@@ -1,5 +1,5 @@
 module entangle.example/interop
 
-go 1.23.0
+go 1.27.0
 
-require golang.org/x/mod v0.24.0
+require golang.org/x/mod v0.44.0

@@ -240,7 +240,7 @@ impl Window {
         if bucket.len() > BUCKET_NAME_LEN_MAX {
             return None;
         }
-        let mut hash = bucket.bytes().chain([b'/']).fold(FNV_OFFSET, fnv);
+        let mut hash = bucket.bytes().chain(*b"/").fold(FNV_OFFSET, fnv);
         // For each depth: the hash of the directory, and its length within the key.
         let mut directories = [(hash, 0); DEPTH_MAX + 1];
         let mut depth = 0;

@@ -216,7 +216,7 @@ fn begins_with(body: &[u8], slots: &SlotSet) -> bool {
         SlotSet::Some(slots) => {
             usize::from(count) == slots.len()
                 && rest.len() >= 2 * slots.len()
-                && rest.chunks_exact(2).zip(slots).all(|(pair, slot)| *pair == slot.0.to_be_bytes())
+                && rest.as_chunks::<2>().0.iter().zip(slots).all(|(pair, slot)| *pair == slot.0.to_be_bytes())
         }
     }
 }

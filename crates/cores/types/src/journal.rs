@@ -323,7 +323,7 @@ pub fn decode_proposal(body: &[u8]) -> Result<(SlotSet, usize), LayoutError> {
     }
     let len = usize::from(count) * 2;
     let listed = rest.get(..len).ok_or(LayoutError::Proposal)?;
-    let slots: Vec<Slot> = listed.chunks_exact(2).map(|pair| Slot(u16::from_be_bytes([pair[0], pair[1]]))).collect();
+    let slots: Vec<Slot> = listed.as_chunks().0.iter().map(|pair| Slot(u16::from_be_bytes(*pair))).collect();
     let rising = slots.windows(2).all(|pair| pair[0] < pair[1]);
     if slots.is_empty() || !rising || count > crate::limits::NARROW_SLOTS {
         return Err(LayoutError::Proposal);

@@ -62,7 +62,7 @@ impl Random {
     /// 32 bytes.
     pub fn bytes(&mut self) -> [u8; 32] {
         let mut out = [0; 32];
-        for word in out.chunks_exact_mut(8) {
+        for word in out.as_chunks_mut::<8>().0 {
             word.copy_from_slice(&self.word().to_be_bytes());
         }
         out

@@ -41,7 +41,7 @@ async fn a_backup_under_load_restores_a_cluster_of_which_only_the_key_is_left() 
     client.create_bucket("photos").await.unwrap();
     let counter = acknowledged.clone();
     let load = tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..usize::MAX {
             while client.put_object("photos", &number.to_string(), body(number)).await.is_err() {}
             counter.store(number + 1, Ordering::SeqCst);
         }

@@ -128,7 +128,7 @@ enum Unsigned {
     /// It is away, does not know the log, or its answer is none.
     Trouble(String),
     /// It says that the log contradicts what it has cosigned; that head, if it shows it.
-    Contradicted(String, Option<SignedCheckpoint>),
+    Contradicted(String, Option<Box<SignedCheckpoint>>),
     /// It does not remember what it has cosigned.
     Forgotten(String),
 }
@@ -342,7 +342,7 @@ impl Asker {
                 let (seen, by) = (head.checkpoint().size, self.signers(&head));
                 let trouble =
                     format!("it has cosigned {seen} entries{by}, but this log has {size}: the log was rolled back");
-                Unsigned::Contradicted(trouble, Some(head))
+                Unsigned::Contradicted(trouble, Some(Box::new(head)))
             }
             Ok(head) => {
                 let shown = head.checkpoint().size;
@@ -380,7 +380,7 @@ impl Asker {
         let by = self.signers(&head);
         Unsigned::Contradicted(
             format!("it has cosigned a different history of {size} entries{by}, and shows it"),
-            Some(head),
+            Some(Box::new(head)),
         )
     }
 

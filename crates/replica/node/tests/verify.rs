@@ -229,7 +229,7 @@ async fn victim() {
     let Some(data) = std::env::var_os(VICTIM) else { return };
     let node = Node::start(config(Path::new(&data))).unwrap();
     requests::create_bucket(&node, "b").await;
-    for seed in 0.. {
+    for seed in 0..u64::MAX {
         requests::put(&node, "b", &format!("k{}", seed % 50), &requests::bytes(seed, 3000)).await;
         fs::write(Path::new(&data).with_extension("count"), seed.to_string()).unwrap();
     }

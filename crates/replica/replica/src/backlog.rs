@@ -30,7 +30,7 @@ impl Backlog {
     pub fn admit(&self, entries: usize, entries_max: usize) -> Option<Counted> {
         let before = self.entries.fetch_add(entries, Ordering::Relaxed);
         let counted = Counted { all: self.entries.clone(), own: entries };
-        Some(counted).filter(|_| before == 0 || before + entries <= entries_max)
+        (before == 0 || before + entries <= entries_max).then_some(counted)
     }
 }
 

@@ -95,7 +95,7 @@ impl Gate {
     fn raise(&self, slots: &SlotSet, from: u64) {
         let raise = |counter: &AtomicU64| {
             let next = |count: u64| (count % 2 == from).then_some(count + 1);
-            let _ = counter.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next);
+            let _ = counter.try_update(Ordering::SeqCst, Ordering::SeqCst, next);
         };
         match slots {
             SlotSet::All => raise(&self.all),

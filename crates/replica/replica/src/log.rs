@@ -21,7 +21,7 @@ impl HashReader for Files<'_> {
     fn read_hashes(&self, level: u8, first: u64, out: &mut [Hash]) -> Result<(), HashReadError> {
         let end = first + out.len() as u64;
         let hashes = self.0.hashes(level, first..end).map_err(|error| HashReadError(error.to_string()))?;
-        for (hash, bytes) in out.iter_mut().zip(hashes.chunks_exact(size_of::<Hash>())) {
+        for (hash, bytes) in out.iter_mut().zip(hashes.as_chunks::<{ size_of::<Hash>() }>().0) {
             hash.copy_from_slice(bytes);
         }
         Ok(())

@@ -29,7 +29,7 @@ const FIRST_PAGE_ROWS: usize = 16;
 const TABLES: usize = Table::ALL.len() + 1;
 
 /// Values of one row, oldest first; `None` is a removal.
-type Versions = SmallVec<[(Timestamp, Option<Bytes>); 1]>;
+type Versions = SmallVec<(Timestamp, Option<Bytes>), 1>;
 
 #[derive(Default)]
 struct Rows {

@@ -23,7 +23,7 @@ pub(super) enum OldValue {
 }
 
 /// One for each catalog row that a command writes, in the order of its writes.
-pub(super) type OldValues = SmallVec<[OldValue; 1]>;
+pub(super) type OldValues = SmallVec<OldValue, 1>;
 
 /// The reads of the current command.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl ReadLog {
     /// Ends the command. Its `writes` are sorted by table and key, so those of the catalog come first.
     pub(super) fn old_values(&mut self, writes: &[Write]) -> OldValues {
         let writes = &writes[..writes.partition_point(|write| write.table == Table::Catalog)];
-        let mut old_values = OldValues::from_elem(OldValue::Unknown, writes.len());
+        let mut old_values = std::iter::repeat_n(OldValue::Unknown, writes.len()).collect::<OldValues>();
         for (key, value) in self.reads.drain(..) {
             let key = &self.keys[key];
             if let Ok(at) = writes.binary_search_by(|write| write.key[..].cmp(key)) {

@@ -229,7 +229,7 @@ fn a_linked_state_has_the_same_rows_and_is_independent() {
         std::fs::create_dir(&path).unwrap();
         original.link_into(&path).unwrap();
         let files = walkdir::WalkDir::new(&path).into_iter().flatten().filter(|entry| entry.file_type().is_file());
-        shared_files += files.filter(|file| file.metadata().unwrap().nlink() > 1).count();
+        shared_files += files.filter(|file| file.path().symlink_metadata().unwrap().nlink() > 1).count();
         assert!(!FjallState::is_open(&path));
         let (linked, expected) = (FjallState::open(&path, options).unwrap(), rows(&original));
         assert!(FjallState::is_open(&path) && rows(&linked) == expected);

@@ -62,7 +62,11 @@ fn filled(path: &Path) -> FjallState {
 
 fn files_len(path: &Path) -> u64 {
     let files = walkdir::WalkDir::new(path.join("keyspaces")).into_iter().flatten();
-    files.filter_map(|file| file.metadata().ok()).filter(std::fs::Metadata::is_file).map(|file| file.len()).sum()
+    files
+        .filter_map(|file| file.path().symlink_metadata().ok())
+        .filter(std::fs::Metadata::is_file)
+        .map(|file| file.len())
+        .sum()
 }
 
 /// The bytes that this thread reads and writes during `work`.

@@ -43,7 +43,7 @@ fn assert_has(state: &FjallState, numbers: impl Iterator<Item = u32>) {
 fn files(path: &Path, directory: &str) -> Vec<(u64, u64)> {
     let found = WalkDir::new(path).sort_by_file_name().into_iter().flatten();
     let found = found.filter(|entry| entry.path().parent().unwrap().ends_with(directory));
-    found.filter_map(|entry| entry.metadata().ok()).map(|file| (file.ino(), file.len())).collect()
+    found.filter_map(|entry| entry.path().symlink_metadata().ok()).map(|file| (file.ino(), file.len())).collect()
 }
 
 fn len(path: &Path, directory: &str) -> u64 {

@@ -16,7 +16,7 @@ use node::{BucketCache, CachedObject, Node};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use types::OrderKey;
 use types::command::{AccessVersion, SeenTags, VersionSelector};
 
@@ -355,7 +355,7 @@ impl Authorizer {
             return false;
         };
         if permission.point.is_some() {
-            let permission = Permission { actions: smallvec![action], ..permission.clone() };
+            let permission = Permission { actions: SmallVec::from([action]), ..permission.clone() };
             return self.grants_for_row(&permission, &principal, rules.as_deref(), &shown.row);
         }
         let object = permission.object.as_deref();

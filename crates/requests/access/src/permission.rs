@@ -9,7 +9,7 @@ use s3s::dto::CopySource;
 use s3wire::alias::Alias;
 use s3wire::request::{RemovedHeaders, header_text};
 use s3wire::signature::Signer;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use types::command::VersionSelector;
 use types::history::Point;
 
@@ -53,7 +53,7 @@ pub struct Permission {
     /// The snapshot or the time that a read addresses; `None`: the live bucket.
     pub point: Option<Point>,
     /// The request's main action, then those that its headers imply.
-    pub actions: SmallVec<[Action; 8]>,
+    pub actions: SmallVec<Action, 8>,
     /// The values for policy conditions.
     pub condition_values: ConditionValues,
     /// An S3 read: its response is checked again before it is released, so the ACL of the object can grant it.
@@ -198,7 +198,7 @@ impl Permission {
             object: Some(object.to_owned()),
             version: None,
             point: None,
-            actions: smallvec![action],
+            actions: SmallVec::from([action]),
             condition_values,
             reads: self.reads,
             object_tags: ObjectTags::Stored,

@@ -111,7 +111,7 @@ pub struct ConditionValues {
     /// `s3:authType`.
     pub auth_type: Option<&'static str>,
     /// Other headers and parameters, by name.
-    pub values: SmallVec<[(&'static str, Cow<'static, str>); 2]>,
+    pub values: SmallVec<(&'static str, Cow<'static, str>), 2>,
     /// The tags that the request gives to an object.
     pub request_tags: Vec<(String, String)>,
     /// The values are those of a client's request, on whose behalf another node has made this one.

@@ -218,7 +218,7 @@ mod tests {
     }
 
     fn evaluate(rules: &Rules, key: Option<&str>, action: Action) -> Verdict {
-        let object = Some("a").filter(|_| action.target() == Target::Object);
+        let object = (action.target() == Target::Object).then_some("a");
         let condition_values = &ConditionValues::default();
         let (caller, observed) = (CallerFacts::default(), Observed::default());
         let query = PolicyQuery { key, caller, action, bucket: "bkt", object, condition_values, observed };

@@ -17,7 +17,7 @@ use s3::{S3Api, SimpleRequest, form, scheme};
 use s3s::service::S3Service;
 use s3s::{Body, S3Result, s3_error};
 use s3wire::body::{BodyFault, Inbound, Payload, RequestBody, discard};
-use s3wire::elements::{ExtraElements, escape_carriage_returns};
+use s3wire::elements::{ExtraElements, Verbatim, escape_carriage_returns};
 use s3wire::forwarded::Forwarded;
 use s3wire::groups::{GROUP_HEADER, no_such_group};
 use s3wire::host::Domains;
@@ -435,6 +435,7 @@ impl Pipeline {
         let result = self.service.call(Request::from_parts(head, Body::from(context.document()))).await;
         context.drop_document();
         let mut response = result.unwrap_or_else(|error| of_error(s3wire::error::unbuildable(error)));
+        Verbatim::apply(&mut response);
         ExtraElements::apply(&mut response);
         if context.operation().starts_with("List") || context.operation() == "DeleteObjects" {
             escape_carriage_returns(&mut response);

@@ -65,7 +65,7 @@ impl S3Api {
             call.is_follow_up = true;
             self.configure(&call, create.bucket, BucketChange::Document(DocumentKind::Tagging, tags)).await?;
         }
-        Ok(S3Response::with_headers(CreateBucketOutput { location: Some(location) }, headers))
+        Ok(S3Response::with_headers(CreateBucketOutput { bucket_arn: None, location: Some(location) }, headers))
     }
 
     /// In `us-east-1` alone, AWS lets the owner create a bucket again, and scripts rely on that. Here the existing bucket must also
@@ -156,6 +156,7 @@ impl S3Api {
             .filter(|(name, _)| self.authorizer.may_use(&principal, permission, name))
             .take(max + 1)
             .map(|(name, row)| Bucket {
+                bucket_arn: None,
                 creation_date: Some(timestamp(row.created_ms())),
                 bucket_region: input.max_buckets.is_some().then(|| region_of(&row, &s3_region).to_owned()),
                 name: Some(name),

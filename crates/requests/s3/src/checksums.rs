@@ -1,4 +1,4 @@
-//! Checksums in headers and documents. s3s has fields for five of the ten algorithms, so responses are written without its fields.
+//! Checksums in headers and documents. Responses are written without the fields of s3s, which has one for each algorithm.
 
 use std::fmt;
 
@@ -84,17 +84,19 @@ pub(crate) fn header_texts(headers: &HeaderMap) -> [(ChecksumAlgorithm, Option<&
     ALGORITHMS.map(|algorithm| (algorithm, text(algorithm)))
 }
 
-/// The checksum of a part in a completion. `s3wire::request::xml` puts algorithms that s3s does not know into the field of SHA-256.
+/// The checksum of a part in a completion.
 pub(crate) fn of_part(part: &dto::CompletedPart) -> S3Result<Option<(ChecksumAlgorithm, Bytes)>> {
-    let carried = part.checksum_sha256.as_deref();
-    let named = carried.and_then(|text| text.split_once(':'));
-    let named = named.and_then(|(name, text)| Some((algorithm_of(name)?, Some(text))));
     one_of(&[
         (ChecksumAlgorithm::Crc32, part.checksum_crc32.as_deref()),
         (ChecksumAlgorithm::Crc32c, part.checksum_crc32c.as_deref()),
         (ChecksumAlgorithm::Crc64Nvme, part.checksum_crc64nvme.as_deref()),
         (ChecksumAlgorithm::Sha1, part.checksum_sha1.as_deref()),
-        named.unwrap_or((ChecksumAlgorithm::Sha256, carried)),
+        (ChecksumAlgorithm::Sha256, part.checksum_sha256.as_deref()),
+        (ChecksumAlgorithm::Sha512, part.checksum_sha512.as_deref()),
+        (ChecksumAlgorithm::Md5, part.checksum_md5.as_deref()),
+        (ChecksumAlgorithm::XxHash64, part.checksum_xxhash64.as_deref()),
+        (ChecksumAlgorithm::XxHash3, part.checksum_xxhash3.as_deref()),
+        (ChecksumAlgorithm::XxHash128, part.checksum_xxhash128.as_deref()),
     ])
 }
 

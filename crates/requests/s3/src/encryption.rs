@@ -107,6 +107,7 @@ impl S3Api {
         };
         let rule = ServerSideEncryptionRule {
             apply_server_side_encryption_by_default: Some(default),
+            blocked_encryption_types: None,
             // MinIO's SDK for Java fails on this element.
             bucket_key_enabled: (!crate::headers::is_from_minio_sdk(&request.headers))
                 .then(|| row.has(InertSetting::BucketKey)),
@@ -195,6 +196,7 @@ mod tests {
     #[test]
     fn a_bucket_has_one_rule() {
         let rule = |algorithm: &'static str, key: Option<&str>, bucket_key| ServerSideEncryptionRule {
+            blocked_encryption_types: None,
             apply_server_side_encryption_by_default: Some(ServerSideEncryptionByDefault {
                 kms_master_key_id: key.map(str::to_owned),
                 sse_algorithm: ServerSideEncryption::from_static(algorithm),
@@ -211,7 +213,7 @@ mod tests {
         assert_eq!(code(vec![rule("aws:kms", None, None)]), Ok(Some(DEFAULT_KEY.to_owned())));
         assert_eq!(code(vec![rule("aws:kms", Some("key"), None)]), Ok(Some("key".to_owned())));
         assert_eq!(code(vec![rule("AES256", Some("key"), None)]), Err("InvalidArgument".to_owned()));
-        let none = ServerSideEncryptionRule { apply_server_side_encryption_by_default: None, bucket_key_enabled: None };
+        let none = ServerSideEncryptionRule::default();
         for malformed in [vec![], vec![none], vec![rule("AES256", None, None), rule("AES256", None, None)]] {
             assert_eq!(code(malformed), Err("MalformedXML".to_owned()));
         }

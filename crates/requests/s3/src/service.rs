@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use access::auth::Unsigned;
 use access::{Permission, RequestContext, RoutedHead, denied};
-use http::HeaderMap;
+use http::{HeaderMap, Method};
 use s3s::access::{S3Access, S3AccessContext};
+use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::service::S3ServiceBuilder;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
 use s3wire::alias::SNAPSHOT_HEADER;
+use s3wire::elements::Verbatim;
 use s3wire::forwarded::Forwarded;
 use s3wire::names::BucketNames;
+use s3wire::response::printable;
 
 use crate::history::{addressed, expect_read};
 use crate::quota::Growth;
@@ -25,8 +28,20 @@ impl S3Api {
         builder.set_auth(Unsigned);
         builder.set_access(AccessCheck(self.clone()));
         builder.set_validation(BucketNames);
+        builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(parser_config()))));
         builder
     }
+}
+
+/// Turns off what s3s would decide by itself. The pipeline limits bodies, and s3s sees an empty one in place of an object.
+fn parser_config() -> S3Config {
+    let mut config = S3Config::default();
+    config.put_object_max_size = None;
+    config.custom_route_max_body_size = None;
+    config.normalize_content_length = false;
+    // Earlier stages classify a request by its method and subresource. `x-id` must not select another operation.
+    config.operation_id_routing = false;
+    config
 }
 
 /// Authorizes every S3 request from its head, before s3s parses the input or a body is received.
@@ -37,6 +52,19 @@ impl S3Access for AccessCheck {
     async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result<()> {
         let context = request.extensions_mut().get::<Arc<RequestContext>>().cloned();
         let context = context.ok_or_else(|| s3_error!(InternalError, "request without context"))?;
+        let checked = self.check_head(request, &context).await;
+        // The code is usually read from the error's document, which s3s leaves out for HEAD.
+        if let Err(error) = &checked
+            && request.method() == Method::HEAD
+        {
+            context.set_error_code(error.code().as_str());
+        }
+        checked.map_err(printable)
+    }
+}
+
+impl AccessCheck {
+    async fn check_head(&self, request: &mut S3AccessContext<'_>, context: &RequestContext) -> S3Result<()> {
         let forwarded = request.extensions_mut().get::<Forwarded>().copied();
         s3wire::import::refuse_through_gateway(request.headers(), forwarded.as_ref())?;
         let (operation, path) = (request.s3_op().name(), request.s3_path());
@@ -48,9 +76,9 @@ impl S3Access for AccessCheck {
         }
         let (bucket, key) = (path.get_bucket_name(), path.get_object_key());
         let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-        self.0.check_access(&RoutedHead { operation, method, bucket, key, uri, headers }, &context).await?;
+        self.0.check_access(&RoutedHead { operation, method, bucket, key, uri, headers }, context).await?;
         implemented.ok_or_else(|| unimplemented::feature(operation))?;
-        accepted::headers::check(operation, headers, &context)
+        accepted::headers::check(operation, headers, context)
     }
 }
 
@@ -100,16 +128,22 @@ fn expect_owner(headers: &HeaderMap, owner: &str) -> S3Result<()> {
 }
 
 /// Implements [`S3`] with the inherent methods of the same names on [`S3Api`]. [`AccessCheck`] has authorized the request; a read is
-/// authorized again before its response is released.
+/// authorized again before its response is released. `verbatim` marks a document that has keys or prefixes, and names the fields that
+/// are headers.
 macro_rules! operations {
-    ($($method:ident($input:ident) -> $output:ident as $name:literal;)*) => {
+    ($($method:ident($input:ident) -> $output:ident as $name:literal $(, verbatim($($header:ident),*))?;)*) => {
         #[async_trait::async_trait]
         impl S3 for S3Api {
             $(async fn $method(&self, request: S3Request<dto::$input>) -> S3Result<S3Response<dto::$output>> {
                 let context = RequestContext::of(&request)?;
                 context.set_operation($name);
                 let response = Self::$method(self, request).await;
-                self.release(&context, response)
+                let response = self.release(&context, response).map_err(printable);
+                $(let response = Verbatim::attach(response?, |_output| dto::$output {
+                    $($header: _output.$header,)*
+                    ..Default::default()
+                });)?
+                response
             })*
         }
 
@@ -119,10 +153,10 @@ macro_rules! operations {
 
 operations! {
     abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput as "AbortMultipartUpload";
-    complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput as "CompleteMultipartUpload";
+    complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput as "CompleteMultipartUpload", verbatim(version_id, server_side_encryption);
     copy_object(CopyObjectInput) -> CopyObjectOutput as "CopyObject";
     create_bucket(CreateBucketInput) -> CreateBucketOutput as "CreateBucket";
-    create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput as "CreateMultipartUpload";
+    create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput as "CreateMultipartUpload", verbatim(checksum_algorithm, checksum_type, server_side_encryption);
     delete_bucket(DeleteBucketInput) -> DeleteBucketOutput as "DeleteBucket";
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput as "DeleteBucketCors";
     delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput as "DeleteBucketEncryption";
@@ -134,20 +168,20 @@ operations! {
     delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput as "DeleteBucketWebsite";
     delete_object(DeleteObjectInput) -> DeleteObjectOutput as "DeleteObject";
     delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput as "DeleteObjectTagging";
-    delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput as "DeleteObjects";
+    delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput as "DeleteObjects", verbatim();
     delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput as "DeletePublicAccessBlock";
     get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput) -> GetBucketAccelerateConfigurationOutput as "GetBucketAccelerateConfiguration";
     get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput as "GetBucketAcl";
     get_bucket_analytics_configuration(GetBucketAnalyticsConfigurationInput) -> GetBucketAnalyticsConfigurationOutput as "GetBucketAnalyticsConfiguration";
-    get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput as "GetBucketCors";
+    get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput as "GetBucketCors", verbatim();
     get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput as "GetBucketEncryption";
     get_bucket_intelligent_tiering_configuration(GetBucketIntelligentTieringConfigurationInput) -> GetBucketIntelligentTieringConfigurationOutput as "GetBucketIntelligentTieringConfiguration";
     get_bucket_inventory_configuration(GetBucketInventoryConfigurationInput) -> GetBucketInventoryConfigurationOutput as "GetBucketInventoryConfiguration";
-    get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput) -> GetBucketLifecycleConfigurationOutput as "GetBucketLifecycleConfiguration";
+    get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput) -> GetBucketLifecycleConfigurationOutput as "GetBucketLifecycleConfiguration", verbatim(transition_default_minimum_object_size);
     get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput as "GetBucketLocation";
     get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput as "GetBucketLogging";
     get_bucket_metrics_configuration(GetBucketMetricsConfigurationInput) -> GetBucketMetricsConfigurationOutput as "GetBucketMetricsConfiguration";
-    get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput as "GetBucketNotificationConfiguration";
+    get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput as "GetBucketNotificationConfiguration", verbatim();
     get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput as "GetBucketOwnershipControls";
     get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput as "GetBucketPolicy";
     get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput as "GetBucketPolicyStatus";
@@ -155,7 +189,7 @@ operations! {
     get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput as "GetBucketRequestPayment";
     get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput as "GetBucketTagging";
     get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput as "GetBucketVersioning";
-    get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput as "GetBucketWebsite";
+    get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput as "GetBucketWebsite", verbatim();
     get_object(GetObjectInput) -> GetObjectOutput as "GetObject";
     get_object_acl(GetObjectAclInput) -> GetObjectAclOutput as "GetObjectAcl";
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput as "GetObjectAttributes";
@@ -170,12 +204,12 @@ operations! {
     list_bucket_intelligent_tiering_configurations(ListBucketIntelligentTieringConfigurationsInput) -> ListBucketIntelligentTieringConfigurationsOutput as "ListBucketIntelligentTieringConfigurations";
     list_bucket_inventory_configurations(ListBucketInventoryConfigurationsInput) -> ListBucketInventoryConfigurationsOutput as "ListBucketInventoryConfigurations";
     list_bucket_metrics_configurations(ListBucketMetricsConfigurationsInput) -> ListBucketMetricsConfigurationsOutput as "ListBucketMetricsConfigurations";
-    list_buckets(ListBucketsInput) -> ListBucketsOutput as "ListBuckets";
-    list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput as "ListMultipartUploads";
-    list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput as "ListObjectVersions";
-    list_objects(ListObjectsInput) -> ListObjectsOutput as "ListObjects";
-    list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output as "ListObjectsV2";
-    list_parts(ListPartsInput) -> ListPartsOutput as "ListParts";
+    list_buckets(ListBucketsInput) -> ListBucketsOutput as "ListBuckets", verbatim();
+    list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput as "ListMultipartUploads", verbatim();
+    list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput as "ListObjectVersions", verbatim();
+    list_objects(ListObjectsInput) -> ListObjectsOutput as "ListObjects", verbatim();
+    list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output as "ListObjectsV2", verbatim();
+    list_parts(ListPartsInput) -> ListPartsOutput as "ListParts", verbatim();
     put_bucket_accelerate_configuration(PutBucketAccelerateConfigurationInput) -> PutBucketAccelerateConfigurationOutput as "PutBucketAccelerateConfiguration";
     put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput as "PutBucketAcl";
     put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput as "PutBucketCors";

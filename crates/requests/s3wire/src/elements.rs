@@ -1,8 +1,9 @@
-//! XML elements for which the responses of s3s have no field.
+//! The XML of responses that s3s cannot write: elements for which it has no field, and text with control characters.
 
+use bytes::Bytes;
 use http::{Response, header};
 use memchr::memmem;
-use s3s::{Body, S3Response};
+use s3s::{Body, S3Error, S3Response, S3Result, xml};
 
 /// `<name>text</name>`. A character that XML 1.0 cannot hold becomes U+FFFD, because a client could not parse the document otherwise.
 pub fn element(name: &str, text: &str) -> String {
@@ -26,6 +27,33 @@ pub fn escape_carriage_returns(response: &mut Response<Body>) {
     let Some(document) = response.body().bytes().filter(|bytes| memchr::memchr(b'\r', bytes).is_some()) else { return };
     *response.body_mut() = Body::from(String::from_utf8_lossy(&document).replace('\r', "&#13;"));
     response.headers_mut().remove(header::CONTENT_LENGTH);
+}
+
+/// A document that replaces the one from s3s, which refuses control characters although keys may have them.
+/// It travels among the response's extensions.
+#[derive(Clone, Debug)]
+pub struct Verbatim(Bytes);
+
+impl Verbatim {
+    /// Writes the output of an operation, and leaves only what `header_fields` returns of it to s3s.
+    pub fn attach<T: xml::Serialize>(
+        mut response: S3Response<T>,
+        header_fields: impl FnOnce(T) -> T,
+    ) -> S3Result<S3Response<T>> {
+        let mut document = Vec::with_capacity(256);
+        let mut writer = xml::Serializer::new(&mut document);
+        writer.decl().and_then(|()| response.output.serialize(&mut writer)).map_err(S3Error::internal_error)?;
+        response.extensions.insert(Self(document.into()));
+        response.output = header_fields(response.output);
+        Ok(response)
+    }
+
+    /// Makes the document that is attached to a response its body, if there is one.
+    pub fn apply(response: &mut Response<Body>) {
+        let Some(Self(document)) = response.extensions_mut().remove() else { return };
+        *response.body_mut() = Body::from(document);
+        response.headers_mut().remove(header::CONTENT_LENGTH);
+    }
 }
 
 /// XML that is inserted into a response after s3s has written it. It travels among the response's extensions.

@@ -18,7 +18,7 @@ const ERROR_END: &str = "</Error>";
 /// Converts an error into a response.
 pub fn of_error(error: S3Error) -> Response<Body> {
     let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    match error.to_http_response() {
+    match printable(error).to_http_response() {
         Ok(response) => response,
         Err(_) => {
             let mut response = Response::new(Body::empty());
@@ -26,6 +26,15 @@ pub fn of_error(error: S3Error) -> Response<Body> {
             response
         }
     }
+}
+
+/// Replaces the control characters in a message that quotes a client. s3s would return an internal error instead.
+pub fn printable(mut error: S3Error) -> S3Error {
+    let is_forbidden = |character: char| character < ' ' && !matches!(character, '\t' | '\n' | '\r');
+    if let Some(message) = error.message().filter(|message| message.contains(is_forbidden)) {
+        error.set_message(message.replace(is_forbidden, "\u{fffd}"));
+    }
+    error
 }
 
 /// Adds the request ID and the server name.

@@ -55,7 +55,7 @@ impl Signer {
 #[derive(Clone, Debug)]
 pub struct HeadScope {
     /// The three texts, one after the other.
-    text: SmallVec<[u8; 128]>,
+    text: SmallVec<u8, 128>,
     scope_start: usize,
     seed_start: usize,
 }
@@ -63,9 +63,9 @@ pub struct HeadScope {
 impl HeadScope {
     /// The arguments are the fields of [`ChunkScope`].
     pub fn new(date: &str, scope: &str, seed: &str) -> Self {
-        let mut text = SmallVec::<[u8; 128]>::new();
+        let mut text = SmallVec::<u8, 128>::new();
         for part in [date, scope, seed] {
-            text.extend_from_slice(part.as_bytes());
+            text.extend(part.as_bytes());
         }
         Self { text, scope_start: date.len(), seed_start: date.len() + scope.len() }
     }

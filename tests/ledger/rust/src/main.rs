@@ -81,5 +81,5 @@ fn entries(folder: &Path, size: u64) -> Result<Vec<Vec<u8>>, Failure> {
 fn hashes(text: &str) -> Result<Vec<[u8; 32]>, Failure> {
     let raw: Result<Vec<u8>, _> =
         (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16)).collect();
-    Ok(raw?.chunks_exact(32).map(|hash| hash.try_into().expect("32 bytes")).collect())
+    Ok(raw?.as_chunks().0.to_vec())
 }

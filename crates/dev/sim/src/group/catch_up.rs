@@ -173,8 +173,8 @@ impl Run {
     /// The journals of the members that only vote arrive long before the one with the bodies, unless they are paced.
     fn come_back(&mut self, scenario: &Scenario) -> Checked {
         let (member, began) = (self.member, self.world.queue.now());
-        for from in 0..member {
-            let pipe = &mut self.world.capacity.pipes[from][member];
+        for pipes in &mut self.world.capacity.pipes[..member] {
+            let pipe = &mut pipes[member];
             (pipe.rate, pipe.queue) = (LINK_RATE, 50 * MS);
         }
         self.world.net.heal(began);

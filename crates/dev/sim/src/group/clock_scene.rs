@@ -35,9 +35,9 @@ impl ClockScene {
         (plan.timers, plan.flush, plan.operations, plan.round_trip_factor) = (Timers::DEFAULT, (MS, 2 * MS), 0, 1);
         // The other phases slow the timers down while timestamps are ahead of the true time.
         (world.timers, world.phase) = (Timers::DEFAULT, Phase::Storm);
-        for at in 0..nodes {
-            world.machines[at].clock.drift(0, 0);
-            world.machines[at].clock.set_right(0, 0);
+        for machine in &mut world.machines[..nodes] {
+            machine.clock.drift(0, 0);
+            machine.clock.set_right(0, 0);
         }
         (0..nodes).try_for_each(|at| world.start(at))?;
         world.found()?;

@@ -122,9 +122,9 @@ pub(super) fn calm_world(
     (plan.operations, plan.round_trip_factor, plan.tail_len, plan.checkpoint) = (0, 1, 1 << 25, SECOND);
     (plan.retained_records, plan.transfer_min) = (u64::MAX, 0);
     (world.timers, world.phase) = (Timers::DEFAULT, Phase::Storm);
-    for at in 0..nodes {
-        world.machines[at].clock.drift(0, 0);
-        world.machines[at].clock.set_right(0, 0);
+    for machine in &mut world.machines[..nodes] {
+        machine.clock.drift(0, 0);
+        machine.clock.set_right(0, 0);
     }
     (0..nodes).try_for_each(|at| world.start(at))?;
     world.found()?;

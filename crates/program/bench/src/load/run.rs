@@ -130,7 +130,7 @@ impl Run {
 }
 
 fn take(left: &AtomicU64) -> bool {
-    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }
 
 fn objects(options: &Options, salt: u64) -> (Vec<Objects>, Vec<usize>) {

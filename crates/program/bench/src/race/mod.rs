@@ -145,7 +145,7 @@ impl Shared {
 
     fn takes_one(&self) -> bool {
         let take = |left: u64| left.checked_sub(1);
-        !self.ends.load(Ordering::Relaxed) && self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+        !self.ends.load(Ordering::Relaxed) && self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 
     fn took(&self, took: Duration) {

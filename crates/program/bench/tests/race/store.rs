@@ -139,7 +139,6 @@ impl Store {
 }
 
 /// One refusal wins over another only in its status: a condition on an object that is missing is 404.
-#[expect(clippy::result_large_err, reason = "a test")]
 fn permits(versions: Option<&Vec<Option<Object>>>, headers: &HeaderMap) -> Result<(), Response> {
     let there = versions.and_then(|versions| versions.last()).and_then(Option::as_ref);
     let wanted = headers.get("if-match").map(|etag| etag.to_str().expect("a tag"));

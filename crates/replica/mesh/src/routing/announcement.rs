@@ -215,7 +215,7 @@ impl Announcement {
             return None;
         }
         let entry = |mut entry: &[u8]| Some((ReplicaId(entry.get_u32()), LinkReport::decode(entry)?));
-        let links = entries.chunks_exact(ENTRY_LEN).map(entry).collect::<Option<_>>()?;
+        let links = entries.as_chunks::<ENTRY_LEN>().0.iter().map(|bytes| entry(bytes)).collect::<Option<_>>()?;
         let decoded = Self { sequence, relays, links };
         // Rejects unknown flags, unsorted or repeated peers, and values in fields that the flags declare absent.
         (decoded.encode() == encoded).then_some(decoded)

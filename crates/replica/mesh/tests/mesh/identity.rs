@@ -137,7 +137,7 @@ fn base32(text: &str) -> Vec<u8> {
     let value = |c: u8| if c.is_ascii_digit() { c - b'2' + 26 } else { c - b'a' };
     let digits = text.trim_start_matches("entangle_join_").bytes().map(value);
     let bits: Vec<u8> = digits.flat_map(|digit| (0..5).rev().map(move |at| digit >> at & 1)).collect();
-    bits.chunks_exact(8).map(|bits| bits.iter().fold(0, |all, bit| all << 1 | bit)).collect()
+    bits.as_chunks::<8>().0.iter().map(|bits| bits.iter().fold(0, |all, bit| all << 1 | bit)).collect()
 }
 
 #[tokio::test]

@@ -380,7 +380,6 @@ impl Node {
     }
 
     /// The bytes of an object in `range` (which must lie within its length), in verified pieces.
-    #[must_use]
     pub fn body(&self, object: &Arc<CachedObject>, range: core::ops::Range<u64>) -> BodyStream {
         crate::group::read::body::stream(self.group().blobs.clone(), object, range)
     }

@@ -47,7 +47,7 @@ impl LastBackup {
     /// Keeps the later of the known and the given time.
     pub(crate) fn merge(&self, unix_ms: Option<u64>) {
         let newer = |known: u64| unix_ms.filter(|time| is_plausible(*time) && (*time > known || !is_plausible(known)));
-        let _ = self.unix_ms.fetch_update(Ordering::SeqCst, Ordering::SeqCst, newer);
+        let _ = self.unix_ms.try_update(Ordering::SeqCst, Ordering::SeqCst, newer);
     }
 
     /// Writes the file if the time has changed. Blocks.

@@ -25,7 +25,10 @@ async fn scripted(status: u16, body: &str) -> Client {
     std::fs::write(directory.path().join("ca.crt"), format!("\u{feff}{}", server.cert.pem().replace('\n', "\r\n")))
         .unwrap();
     let key = PrivatePkcs8KeyDer::from(server.signing_key.serialize_der());
-    let config = rustls::ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS12]).with_no_client_auth();
+    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+        .with_protocol_versions(&[&rustls::version::TLS12])
+        .unwrap()
+        .with_no_client_auth();
     let config = config.with_single_cert(vec![server.cert.der().clone()], key.into()).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

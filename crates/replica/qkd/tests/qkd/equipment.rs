@@ -72,7 +72,10 @@ impl Server {
         std::fs::write(file("sae.key"), client_key.serialize_pem()).unwrap();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
         let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
-        let config = rustls::ServerConfig::builder_with_protocol_versions(&[version]).with_no_client_auth();
+        let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_no_client_auth();
         let config =
             config.with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![certificate], key))));
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));

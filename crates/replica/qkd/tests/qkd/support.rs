@@ -74,7 +74,10 @@ impl Kme {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(files.ca).unwrap()).unwrap();
         let chain = vec![CertificateDer::from_pem_file(files.certificate).unwrap()];
-        let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+        let config = rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots);
         let config = config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(files.key).unwrap()).unwrap();
         let stream = tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));

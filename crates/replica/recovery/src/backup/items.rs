@@ -110,7 +110,7 @@ impl Counts {
     pub(super) fn to_bytes(self) -> [u8; Self::LEN] {
         let mut out = [0; Self::LEN];
         let words = [self.catalog, self.bodies, self.retry, self.entries, self.chunks, self.chunk_bytes];
-        for (field, word) in out.chunks_exact_mut(8).zip(words) {
+        for (field, word) in out.as_chunks_mut::<8>().0.iter_mut().zip(words) {
             field.copy_from_slice(&word.to_be_bytes());
         }
         out

@@ -71,7 +71,7 @@ impl MarkFile {
         let mut slots = [0; 2 * SECTOR_LEN];
         named.file.read_at(&mut slots, 0).map_err(|source| super::failed(&named.name, source))?;
         let (mut found, mut is_torn): (Option<Mark>, bool) = (None, false);
-        for slot in slots.chunks_exact(SECTOR_LEN) {
+        for slot in slots.as_chunks::<SECTOR_LEN>().0 {
             let mark = Mark::from_slot(slot)
                 .map_err(|version| LogError::Version { file: named.name.clone(), found: version })?;
             is_torn |= mark.is_none() && slot.iter().any(|&byte| byte != 0);
@@ -110,7 +110,7 @@ impl MarkFile {
     pub(super) fn is_valid(named: &Named) -> Result<bool, LogError> {
         let mut slots = [0; 2 * SECTOR_LEN];
         named.file.read_at(&mut slots, 0).map_err(|source| super::failed(&named.name, source))?;
-        Ok(slots.chunks_exact(SECTOR_LEN).any(|slot| matches!(Mark::from_slot(slot), Ok(Some(_)))))
+        Ok(slots.as_chunks::<SECTOR_LEN>().0.iter().any(|slot| matches!(Mark::from_slot(slot), Ok(Some(_)))))
     }
 
     /// Whether the device still has the current mark.

@@ -50,8 +50,7 @@ impl Deleted {
     /// Records that `new_len` bytes were examined, and that `left_len` bytes are left in all.
     pub(super) fn examined(&self, new_len: u64, left_len: u64) {
         self.left_len.store(left_len, Ordering::Relaxed);
-        let _ =
-            self.new_len.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |len| Some(len.saturating_sub(new_len)));
+        let _ = self.new_len.try_update(Ordering::Relaxed, Ordering::Relaxed, |len| Some(len.saturating_sub(new_len)));
     }
 
     pub(super) fn garbage(&self) -> Garbage {

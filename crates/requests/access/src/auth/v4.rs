@@ -21,7 +21,7 @@ use crate::limits::{CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX};
 
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-type HeaderNames<'a> = SmallVec<[&'a str; 16]>;
+type HeaderNames<'a> = SmallVec<&'a str, 16>;
 
 /// A signature as the request states it: well formed and in time, but not verified yet.
 pub(super) struct Claimed<'a> {
@@ -327,7 +327,7 @@ fn canonical_query(query: &Query, repeats: Repeats) -> String {
         percent_encode(text.as_bytes(), QUERY_ESCAPES).into()
     }
     let signed = query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
-    let mut pairs: SmallVec<[(Cow<'_, str>, Cow<'_, str>); 2]> =
+    let mut pairs: SmallVec<(Cow<'_, str>, Cow<'_, str>), 2> =
         signed.map(|(name, value)| (escape(name), escape(value))).collect();
     match repeats {
         Repeats::Sorted => pairs.sort_unstable(),

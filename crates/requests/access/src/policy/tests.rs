@@ -123,7 +123,7 @@ fn conditions_hold_of_what_a_request_says() {
 fn operators_compare_numbers_times_tags_and_absence() {
     let tags = [("level".to_owned(), "7".to_owned()), ("team".to_owned(), "Blue".to_owned())];
     let condition_values = ConditionValues {
-        values: smallvec::smallvec![("max-keys", "10".into()), ("x-amz-server-side-encryption", "AES256".into())],
+        values: SmallVec::from([("max-keys", "10".into()), ("x-amz-server-side-encryption", "AES256".into())]),
         request_tags: tags.to_vec(),
         ..ConditionValues::default()
     };

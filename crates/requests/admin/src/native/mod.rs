@@ -55,6 +55,7 @@ use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::forwarded::Forwarded;
 use s3wire::host::Domains;
+use s3wire::response::printable;
 use s3wire::transaction::Transactions;
 use tokio::sync::watch::Receiver;
 
@@ -305,10 +306,12 @@ impl S3Route for NativeRoutes {
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
         if request.method.is_safe() || !Route::of(request.uri.path()).is_some_and(Route::has_several_steps) {
-            return self.respond(request).await;
+            return self.respond(request).await.map_err(printable);
         }
         let routes = self.clone();
-        self.changes.run(Box::pin(async move { routes.respond(request).await }), self.stopped.clone()).await
+        self.changes
+            .run(Box::pin(async move { routes.respond(request).await.map_err(printable) }), self.stopped.clone())
+            .await
     }
 }
 

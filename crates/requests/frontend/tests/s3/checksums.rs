@@ -1,4 +1,4 @@
-//! The checksum algorithms for which s3s has no fields, in every operation that takes or returns a checksum.
+//! The newer checksum algorithms, in every operation that takes or returns a checksum.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

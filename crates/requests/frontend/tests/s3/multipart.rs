@@ -253,3 +253,26 @@ async fn requests_that_return_no_bytes_read_no_body() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_with_a_control_character_is_uploaded_listed_and_deleted() {
+    let (server, client) = Server::with_bucket().await;
+    let (key, target) = ("a\u{1}b", "/bkt/a\u{1}b");
+    let upload = start(&client, target).await;
+    let sent = client.put(target).query("partNumber", "1").query("uploadId", &upload).body("x").send().await;
+    let tag = sent.expect_status(200).header("etag").to_owned();
+    assert_eq!(client.get(target).query("uploadId", &upload).send().await.expect_status(200).element("Key"), key);
+    assert_eq!(client.get("/bkt?uploads").send().await.expect_status(200).element("Key"), key);
+    let done = client.post(target).query("uploadId", &upload).body(completion(&[(1, &tag)])).send().await;
+    assert_eq!(done.expect_status(200).element("Key"), key);
+
+    for listing in ["/bkt", "/bkt?list-type=2", "/bkt?versions"] {
+        let listed = client.get(listing).query("prefix", key).send().await.expect_status(200);
+        assert_eq!([listed.element("Prefix"), listed.element("Key")], [key, key], "{listing}");
+    }
+    let document = format!("<Delete><Object><Key>{key}</Key></Object></Delete>");
+    let deletion = client.post("/bkt?delete").header("content-md5", BASE64.encode(md5(document.as_bytes())));
+    assert_eq!(deletion.body(document).send().await.expect_status(200).element("Key"), key);
+    client.get(target).send().await.expect_error(404, "NoSuchKey");
+    server.stop().await;
+}

@@ -36,7 +36,7 @@ impl RequestIds {
         word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         word ^= word >> 31;
         let mut digits = [0; 16];
-        for (digit, byte) in digits.chunks_exact_mut(2).zip(word.to_be_bytes()) {
+        for (digit, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(word.to_be_bytes()) {
             digit[0] = DIGITS[usize::from(byte >> 4)];
             digit[1] = DIGITS[usize::from(byte & 15)];
         }

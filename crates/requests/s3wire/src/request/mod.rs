@@ -35,7 +35,7 @@ pub struct Query {
     /// All names and values, one after the other.
     text: String,
     /// For each parameter: where its name starts, where its value starts, and where its value ends.
-    bounds: SmallVec<[[usize; 3]; 2]>,
+    bounds: SmallVec<[usize; 3], 2>,
 }
 
 impl Query {

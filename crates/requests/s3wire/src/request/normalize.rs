@@ -50,7 +50,7 @@ const OPTIONAL_PARAMETERS: [&str; 14] = [
 #[derive(Debug, Default)]
 pub struct RemovedHeaders {
     /// The headers that are stored with an object: any text, in UTF-8. No name occurs twice.
-    pub stored: SmallVec<[(HeaderName, HeaderValue); 2]>,
+    pub stored: SmallVec<(HeaderName, HeaderValue), 2>,
     /// The SSE-C headers, marked as sensitive.
     pub customer_keys: HeaderMap,
     /// The `x-amz-grant-*` headers that `x-amz-acl` has replaced.
@@ -70,12 +70,12 @@ pub fn normalize(head: &mut Parts, query: &Query, signer: Option<&Signer>, owner
     let is_read = head.method.is_safe();
     let headers = &mut head.headers;
     let rewritten = headers.iter().filter(|(name, value)| is_rewritten(name, value));
-    let mut names: SmallVec<[HeaderName; 4]> = rewritten.map(|(name, _)| name.clone()).collect();
+    let mut names: SmallVec<HeaderName, 4> = rewritten.map(|(name, _)| name.clone()).collect();
     // The values of one header follow each other.
     names.dedup();
     for name in names {
         let Entry::Occupied(entry) = headers.entry(&name) else { continue };
-        let mut lines: SmallVec<[HeaderValue; 1]> = entry.remove_entry_mult().1.collect();
+        let mut lines: SmallVec<HeaderValue, 1> = entry.remove_entry_mult().1.collect();
         let text = name.as_str();
         if is_write_condition(text, is_read) {
             // An empty or invalid condition stays, and is refused: ignoring it could overwrite another client's data.
@@ -192,7 +192,7 @@ fn normalize_uri(
     removed_headers: &mut RemovedHeaders,
 ) -> S3Result<()> {
     let is_v2 = signer.is_some_and(|signer| signer.version == Version::V2);
-    let mut kept: SmallVec<[(&str, &str); 4]> = SmallVec::new();
+    let mut kept: SmallVec<(&str, &str), 4> = SmallVec::new();
     for (name, value) in query.pairs() {
         let header_value = || {
             HeaderValue::from_bytes(value.as_bytes()).map_err(|_| s3_error!(InvalidArgument, "invalid query: {name}"))

@@ -51,13 +51,9 @@ const CHILDREN: [(&str, &[&str]); 23] = [
     ("WebsiteConfiguration", &["ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"]),
 ];
 
-/// Elements of AWS and of MinIO that s3s refuses too, but without naming them.
+/// Elements of AWS and of MinIO that no operation supports. s3s would accept them, or refuse them without naming them.
 const UNSUPPORTED: [&str; 4] =
     ["AllVersionsExpiration", "BlockedEncryptionTypes", "DelMarkerExpiration", "ExpiredObjectAllVersions"];
-
-/// s3s refuses the elements of the checksum algorithms that it does not know. They become this element, with `ALGORITHM:` before the value.
-const CHECKSUM_CARRIER: &str = "ChecksumSHA256";
-const CARRIED_ALGORITHMS: [&str; 5] = ["SHA512", "MD5", "XXHASH64", "XXHASH3", "XXHASH128"];
 
 /// Levels of nesting; the deepest S3 document has six.
 const DEPTH_MAX: usize = 16;
@@ -94,16 +90,8 @@ pub fn normalize(document: &Bytes) -> Result<Bytes, XmlError> {
     loop {
         match reader.read_event().map_err(|_| XmlError::Malformed)? {
             Event::Start(start) => {
-                let mut name = element(&open, start.name().as_ref())?;
-                let algorithm =
-                    CARRIED_ALGORITHMS.into_iter().find(|carried| name.strip_prefix("Checksum") == Some(carried));
-                if algorithm.is_some() {
-                    CHECKSUM_CARRIER.clone_into(&mut name);
-                }
-                output.extend([b"<", name.as_bytes(), start.attributes_raw(), b">"].into_iter().flatten());
-                if let Some(algorithm) = algorithm {
-                    output.extend(algorithm.bytes().chain([b':']));
-                }
+                let name = element(&open, start.name().as_ref())?;
+                output.extend([b"<", name.as_bytes(), start.attributes_raw().as_bytes(), b">"].into_iter().flatten());
                 open.push(name);
             }
             Event::End(_) => {
@@ -111,15 +99,12 @@ pub fn normalize(document: &Bytes) -> Result<Bytes, XmlError> {
                 output.extend([b"</", name.as_bytes(), b">"].into_iter().flatten());
             }
             Event::Text(text) => push_text(&open, &text, &mut output)?,
-            Event::CData(text) => {
-                let text = text.decode().map_err(|_| XmlError::Malformed)?;
-                push_text(&open, escape(text).as_bytes(), &mut output)?;
-            }
+            Event::CData(text) => push_text(&open, &escape(text.into_inner()), &mut output)?,
             Event::GeneralRef(reference) => {
                 let text = match reference.resolve_char_ref().map_err(|_| XmlError::Malformed)? {
-                    Some(character @ ('<' | '&')) => escape(character.to_string()).into_owned().into_bytes(),
-                    Some(character) => character.to_string().into_bytes(),
-                    None => [b"&", &*reference, b";"].concat(),
+                    Some(character @ ('<' | '&')) => escape(character.to_string()).into_owned(),
+                    Some(character) => character.to_string(),
+                    None => ["&", &*reference, ";"].concat(),
                 };
                 push_text(&open, &text, &mut output)?;
             }
@@ -131,8 +116,10 @@ pub fn normalize(document: &Bytes) -> Result<Bytes, XmlError> {
 }
 
 /// The normal name of an element below the `open` ones.
-fn element(open: &[String], name: &[u8]) -> Result<String, XmlError> {
-    let name = core::str::from_utf8(name).ok().filter(|_| open.len() < DEPTH_MAX).ok_or(XmlError::Malformed)?;
+fn element(open: &[String], name: &str) -> Result<String, XmlError> {
+    if open.len() >= DEPTH_MAX {
+        return Err(XmlError::Malformed);
+    }
     let Some(parent) = open.last() else {
         return Ok(ROOT_ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, root)| root).to_owned());
     };
@@ -149,13 +136,13 @@ fn children(element: &str) -> Option<&'static [&'static str]> {
 }
 
 /// s3s ignores text where it expects elements: `<Filter>logs/</Filter>` would select every object.
-fn push_text(open: &[String], text: &[u8], output: &mut Vec<u8>) -> Result<(), XmlError> {
+fn push_text(open: &[String], text: &str, output: &mut Vec<u8>) -> Result<(), XmlError> {
     let Some(parent) = open.last() else { return Ok(()) };
     let takes_elements = || ["And", "Filter", "Rule"].contains(&parent.as_str()) || children(parent).is_some();
     if !text.trim_ascii().is_empty() && takes_elements() {
         return Err(XmlError::Text(parent.clone()));
     }
-    output.extend_from_slice(text);
+    output.extend_from_slice(text.as_bytes());
     Ok(())
 }
 

@@ -201,7 +201,7 @@ fn roll_back_to(run: &mut Run, step: &Step, name: &str, point: &Point, exists: V
     conclude(run, step, &ran, exists.and(run.model.buckets[name].may_have_history()), undo.is_some());
     let Some(undo) = undo else { return Ok(None) };
     let bucket = run.model.bucket(name);
-    let undo = Point { settings: Some(bucket.settings).filter(|_| !ran.is_retry), ..bucket.point(&undo) };
+    let undo = Point { settings: (!ran.is_retry).then_some(bucket.settings), ..bucket.point(&undo) };
     if let Some(settings) = settings {
         let versioning = run.live.versioning(name)?;
         let is_kept = versioning != Versioning::Off || bucket.versioning == Versioning::Off;

@@ -130,8 +130,8 @@ impl Driver {
             Work::Step(step) => Some(Stage::Proposed(step)),
             Work::Pull(mut pull) => {
                 let is_following = pull.position.as_ref().is_some_and(|(_, bookmark)| is_following(bookmark));
-                pull.freeze_ms = Some(*self.random.pick(&[0, 2000]))
-                    .filter(|_| self.random.one_in(if is_following { 2 } else { 20 }));
+                let freeze_ms = *self.random.pick(&[0, 2000]);
+                pull.freeze_ms = self.random.one_in(if is_following { 2 } else { 20 }).then_some(freeze_ms);
                 Some(Stage::Pull(pull))
             }
             Work::AwaitClock(time) => {

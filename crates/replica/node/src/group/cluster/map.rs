@@ -113,7 +113,7 @@ impl MapCache {
     /// In the root, the map of the local state. If that cannot be read, the last map serves as a hint.
     pub(super) fn of_state(&self, state: &StateStore, members: &Members) -> Arc<Map> {
         let (generation, membership) = (state.overlay.shared_generation(), members.current());
-        let source = Some((generation, membership.epoch)).filter(|_| generation.is_settled());
+        let source = generation.is_settled().then_some((generation, membership.epoch));
         let cached = self.current.load();
         if source.is_some() && cached.source == source {
             return cached.map.clone();

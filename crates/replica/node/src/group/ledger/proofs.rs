@@ -85,8 +85,8 @@ impl Ledger {
                     self.log.archive()?.reload(tile.range().start / TILE_WIDTH as u64)?;
                 }
                 let entries = self.log.entries(tile.range())?;
-                let bundled =
-                    bundle(entries.chunks_exact(Entry::LEN)).map_err(|error| ProofError::Read(error.to_string()))?;
+                let bundled = bundle(entries.as_chunks::<{ Entry::LEN }>().0.iter().map(|entry| entry.as_slice()))
+                    .map_err(|error| ProofError::Read(error.to_string()))?;
                 Ok(bundled.into())
             }
             TileKind::Hashes { .. } => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ledger::entry::Entry;
 use ledger::receipt::{BatchProver, EncodedVouchers, Proof, Receipt, Speaker, Statements};
 use ledger::tree::SmallTree;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use store::journal::Flushed;
 use types::fact::{Fact, FactOutcome};
 use types::journal::RecordHeader;
@@ -43,8 +43,8 @@ struct Provers {
     batch: BatchProver<FlushedTree>,
     statements: Statements,
     /// Index among the statements of each command's first entry.
-    first: SmallVec<[u32; 4]>,
-    entries: SmallVec<[[u8; Entry::LEN]; 1]>,
+    first: SmallVec<u32, 4>,
+    entries: SmallVec<[u8; Entry::LEN], 1>,
 }
 
 /// The tree of the batch with this index in a flush.
@@ -80,8 +80,8 @@ impl AnswerBatch {
         }
         let tree = FlushedTree(Arc::clone(flushed), index);
         let batch = BatchProver::with_tree(sealed.head, sealed.signature, headers, tree).ok()?;
-        let mut first = SmallVec::<[u32; 4]>::with_capacity(self.executed.len());
-        let mut entries = SmallVec::<[[u8; Entry::LEN]; 1]>::with_capacity(self.executed.len());
+        let mut first = SmallVec::<u32, 4>::with_capacity(self.executed.len());
+        let mut entries = SmallVec::<[u8; Entry::LEN], 1>::with_capacity(self.executed.len());
         for executed in &self.executed {
             first.push(u32::try_from(entries.len()).ok()?);
             entries.extend(executed.entries(ledger.identity.group).iter().map(|(entry, _)| entry.to_bytes()));
@@ -158,7 +158,7 @@ impl Answer {
         let needed = Quorum::of(&ledger.members.current(), ledger.identity.genesis.quorum).needed() as usize;
         let order = self.order();
         let mut vouchers = EncodedVouchers::new(&own.voucher(&order)?);
-        let mut by: SmallVec<[ReplicaId; 8]> = smallvec![ledger.identity.replica];
+        let mut by: SmallVec<ReplicaId, 8> = SmallVec::from([ledger.identity.replica]);
         let group = (ledger.identity.genesis.cluster, ledger.identity.group);
         for batch in self.batch.vouchers.get(self.index).into_iter().flatten() {
             if by.len() >= needed {

@@ -72,7 +72,7 @@ impl Rounds {
         let of = |(head, own): &Signed| {
             let said = self.said.iter().filter_map(|(by, said)| {
                 let at = said.binary_search_by_key(&head.size, |signed| signed.size).ok()?;
-                Some((*by, said[at].signature)).filter(|_| said[at].root == head.root)
+                (said[at].root == head.root).then_some((*by, said[at].signature))
             });
             Round { head: *head, own: *own, said: said.collect() }
         };

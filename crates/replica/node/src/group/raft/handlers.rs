@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::poll;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::StreamAppendError;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use types::{ReplicaId, Timestamp};
 
@@ -58,11 +60,9 @@ impl Engine {
         let request: AppendEntriesRequest<super::Types> = append.try_into()?;
         self.heard_ns.store(clock::now().mono_ns, Ordering::Relaxed);
         let raft = self.raft.clone();
-        let (before, last) =
-            (request.prev_log_id, request.entries.last().map(|last| last.log_id).or(request.prev_log_id));
         let appending = async move {
             match raft.append_entries(request).await {
-                Ok(response) => response.into_stream_result(before, last).into(),
+                Ok(result) => result.map_err(StreamAppendError::from).into(),
                 Err(error) => RaftFailure::library(error).into(),
             }
         };
@@ -115,7 +115,8 @@ impl Engine {
                 if !transfer && clock::now().mono_ns < engine.votes_from_ns {
                     return Answer::Refused("this replica has just started".to_owned());
                 }
-                let request = vote_request(vote, last, transfer);
+                let transfer_from = transfer.then(|| engine.raft.metrics().borrow_watched().vote);
+                let request = vote_request(vote, last, transfer_from);
                 let voted =
                     if is_trial { engine.raft.pre_vote(request).await } else { engine.raft.vote(request).await };
                 voted.map_or_else(|error| RaftFailure::library(error).into(), Into::into)

@@ -105,7 +105,7 @@ impl Engine {
         let gone: BTreeSet<u32> = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            metrics.membership_config.membership().learner_ids().filter(|node| !is_needed(node)).collect()
+            metrics.membership_config.membership().non_write_voter_ids().filter(|node| !is_needed(node)).collect()
         };
         if !gone.is_empty() {
             let removal = self.raft.change_membership(ChangeMembers::RemoveNodes(gone), true);

@@ -11,8 +11,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend};
 use parking_lot::Mutex;
@@ -141,8 +141,8 @@ impl Way {
     }
 }
 
-fn appended(answer: Answer) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
-    answer.appended().map_err(|other| none_of_it(other).into())
+fn appended(answer: Answer) -> Result<AppendResult<Types>, RPCError<Types>> {
+    answer.appended().map(|result| result.map_err(Into::into)).map_err(|other| none_of_it(other).into())
 }
 
 impl RaftNetworkV2<Types> for Way {
@@ -152,15 +152,15 @@ impl RaftNetworkV2<Types> for Way {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        appended(self.ask(Call::Append(Append::from(&request)), PATIENCE).await?).map(Into::into)
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        appended(self.ask(Call::Append(Append::from(&request)), PATIENCE).await?)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {

@@ -8,7 +8,7 @@ use types::{CommandId, Epoch, Timestamp};
 
 use super::order::Order;
 use super::record::{Ballot, Place, Voters};
-use super::{Entry, Types};
+use super::{Entry, Types, Vote};
 use driver::FrameError;
 
 /// The version byte that opens every frame of this engine; those of the other one open with another.
@@ -222,12 +222,13 @@ impl Answer {
 
 /// A call for a vote; `is_trial`: whether it would be given.
 pub(super) fn ask_for_vote(request: &VoteRequest<Types>, is_trial: bool) -> Call<'static> {
-    Call::Vote(request.vote.into(), request.last_log_id.map(Into::into), request.leadership_transfer, is_trial)
+    let is_transfer = request.leadership_transfer_from.is_some();
+    Call::Vote(request.vote.into(), request.last_log_id.map(Into::into), is_transfer, is_trial)
 }
 
-/// The inverse.
-pub(super) fn vote_request(vote: Ballot, last: Option<Place>, is_transfer: bool) -> VoteRequest<Types> {
-    VoteRequest { leadership_transfer: is_transfer, ..VoteRequest::new(vote.into(), last.map(Into::into)) }
+/// The inverse. The frame does not name the leader that asked for a transfer, so `transfer_from` is the receiver's own vote.
+pub(super) fn vote_request(vote: Ballot, last: Option<Place>, transfer_from: Option<Vote>) -> VoteRequest<Types> {
+    VoteRequest { leadership_transfer_from: transfer_from, ..VoteRequest::new(vote.into(), last.map(Into::into)) }
 }
 
 impl From<VoteResponse<Types>> for Answer {

@@ -67,7 +67,7 @@ fn respond(group: &Group, poll: &Poll, held: Duration) -> Result<Polled, ReadErr
         let reply = reply(group, report)?;
         let is_delivery = matches!(reply, Reply::Deliver(_) | Reply::Unknown | Reply::Recover(_));
         is_behind = is_delivery || group.state.read_shared(|rows| exchange::confirmation(rows, report))?.is_some();
-        reply_to_report = Some(reply).filter(|_| poll.drives || !is_delivery);
+        reply_to_report = (poll.drives || !is_delivery).then_some(reply);
     }
     let map = group.cluster.map();
     // The sender's map may have buckets that a restored root has yet to recover.
