@@ -132,10 +132,15 @@ fn client_with(
     QuicClientConfig::with_initial(Arc::new(config), initial_suite()).map_err(|_| no_initial_suite())
 }
 
-/// 256-bit ciphers, one key exchange, one signature.
+/// One key exchange and one signature. AES-128 is listed because rustls requires it for QUIC's initial packets. It comes last, so
+/// two nodes always agree on AES-256.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
-        cipher_suites: vec![cipher_suite::TLS13_AES_256_GCM_SHA384, cipher_suite::TLS13_CHACHA20_POLY1305_SHA256],
+        cipher_suites: vec![
+            cipher_suite::TLS13_AES_256_GCM_SHA384,
+            cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+            cipher_suite::TLS13_AES_128_GCM_SHA256,
+        ],
         kx_groups: vec![KEY_EXCHANGE],
         signature_verification_algorithms: SIGNATURES,
         ..aws_lc_rs::default_provider()
