@@ -1,7 +1,10 @@
 """Starts, observes and stops server processes. CPU time and memory need Linux."""
 
+import atexit
 import contextlib
+import functools
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -15,8 +18,9 @@ STOP_TIMEOUT_S = 60
 
 
 def environment(variables: Mapping[str, str] | None = None) -> dict[str, str]:
+    """The caller's variables without its settings. The home directory is new, so it has no saved login and no AWS profile."""
     inherited = {name: value for name, value in os.environ.items() if not name.upper().startswith(FOREIGN)}
-    return {**inherited, "AWS_EC2_METADATA_DISABLED": "true", **(variables or {})}
+    return {**inherited, "HOME": _home(), "AWS_EC2_METADATA_DISABLED": "true", **(variables or {})}
 
 
 def spawn(log: Path, command: Iterable[object], variables: Mapping[str, str] | None = None) -> Process:
@@ -71,3 +75,10 @@ def cpu_seconds(pid: int) -> float:
 def resident_mib(pid: int, *, peak: bool = False) -> float:
     status = Path(f"/proc/{pid}/status").read_text()
     return int(status.partition("VmHWM:" if peak else "VmRSS:")[2].split()[0]) / 1024
+
+
+@functools.cache
+def _home() -> str:
+    home = tempfile.mkdtemp(prefix="entangle-home-")
+    atexit.register(shutil.rmtree, home, ignore_errors=True)
+    return home
