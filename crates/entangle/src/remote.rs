@@ -6,6 +6,7 @@ mod member;
 mod profile;
 mod proxy;
 pub(crate) mod saved;
+pub(crate) mod trust;
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use types::GroupId;
 use types::groups::ROOT_NAME;
 
 use self::connection::KEY_ADVICE;
-pub(crate) use self::connection::{Connection, DEFAULT_KEYS, Source, ca_variable};
+pub(crate) use self::connection::{Connection, DEFAULT_KEYS, Source};
 pub(crate) use self::member::node_name;
 use crate::cli::RemoteArgs;
 use crate::exit::{Exit, Failure};
@@ -73,10 +74,19 @@ impl Remote {
         Self::new(Connection::given(options, Some(origin)), &RemoteArgs::default(), DEFAULT_TIMEOUT)
     }
 
+    /// A client of a connection that is already resolved.
+    pub(crate) fn of(connection: Connection) -> Result<Self, Failure> {
+        Self::new(connection, &RemoteArgs::default(), DEFAULT_TIMEOUT)
+    }
+
     fn new(connection: Connection, args: &RemoteArgs, timeout: Duration) -> Result<Self, Failure> {
         connection.check_endpoint()?;
         let client = Client::new(Options { timeout, ..connection.options.clone() }).map_err(|error| {
-            Failure::failed(format!("{error}; name a PEM file with the certificate of the node in --ca"))
+            let first = match connection.source {
+                Source::Host => "run this command as root once this host's node has started, or ",
+                Source::Given | Source::Saved => "",
+            };
+            Failure::failed(format!("{error}; {first}name a PEM file with the certificate of the node in --ca"))
         })?;
         let chosen = args.group.as_deref().map(|group| client.for_group(group)).transpose();
         let chosen =
@@ -211,14 +221,15 @@ impl Remote {
             }
             Error::Tls { source, .. } => {
                 let advice = if self.connection.source == Source::Saved {
-                    "--ca, ENTANGLE_CA and AWS_CA_BUNDLE override the saved CA; if the CA has changed, run `entangle logout` \
-                     and log in again"
+                    "--ca and ENTANGLE_CA override the saved CA; if the CA has changed, log in again with --fingerprint or --ca"
                 } else if self.connection.source == Source::Host && self.connection.options.ca.is_some() {
-                    "check `tls.ca` in this host's settings, and --ca, ENTANGLE_CA and AWS_CA_BUNDLE, which override it"
+                    "check `tls` in this host's settings, and --ca and ENTANGLE_CA, which override it"
                 } else if self.connection.options.ca.is_some() {
-                    "check that --ca names the certificate that signed the node's, and that the host name is in it"
+                    "check that --ca names the certificate that signed the node's, and that the host name is in it; `entangle \
+                     login URL --fingerprint SHA256` pins a cluster's private CA"
                 } else {
-                    "name the certificate to trust with --ca, or use http:// if the node does not use TLS"
+                    "name the certificate to trust with --ca, pin a cluster's private CA with `entangle login URL`, or use http:// \
+                     if the node does not use TLS"
                 };
                 Failure::failed(format!("no secure connection to {endpoint} ({}); {advice}", source))
             }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use frontend::Fingerprint;
 
 /// `entangle login`
 #[derive(Args, Debug)]
@@ -23,6 +24,10 @@ pub(crate) struct LoginArgs {
     /// AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
+    /// Fetch and save the endpoint's CA if it has this fingerprint, which `entangle ca` prints on a member's host
+    /// [default: an unknown CA is shown at a terminal]
+    #[arg(long, value_name = "SHA256", conflicts_with = "ca")]
+    pub(crate) fingerprint: Option<Fingerprint>,
 }
 
 /// `entangle logout`

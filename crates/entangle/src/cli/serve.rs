@@ -10,6 +10,7 @@ use crate::settings::Layer;
 const NODE: &str = "Node";
 const S3: &str = "S3 port";
 const ADMIN: &str = "Admin port and console";
+const PRIVATE_CA: &str = "HTTPS from the private CA";
 const WEBSITES: &str = "Websites";
 const CLUSTER: &str = "Cluster membership";
 const MESH: &str = "Links between nodes";
@@ -90,6 +91,18 @@ pub(crate) struct ServeArgs {
     /// Certificates (PEM) that verify that provider [default: the system's]
     #[arg(long, value_name = "FILE", help_heading = ADMIN)]
     admin_oidc_ca: Option<String>,
+
+    /// Serve the S3 and admin ports over HTTPS with certificates that the node issues and renews itself; certificate
+    /// files take precedence [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = PRIVATE_CA)]
+    private_ca: Option<String>,
+    /// Host name or IP address for those certificates, besides loopback, the listen and advertised addresses and the S3
+    /// domains; may be repeated
+    #[arg(long, value_name = "NAME", help_heading = PRIVATE_CA)]
+    private_ca_name: Vec<String>,
+    /// Use the CA with this fingerprint, from `entangle ca --newest` [default: the cluster's first CA]
+    #[arg(long, value_name = "SHA256", help_heading = PRIVATE_CA)]
+    private_ca_fingerprint: Option<String>,
 
     /// Address of the port that serves the websites of buckets
     #[arg(long, value_name = "ADDRESS", help_heading = WEBSITES)]
@@ -308,7 +321,7 @@ impl ServeArgs {
         let (domains, witnesses) = (list(&self.s3_domain), list(&self.witness));
         let (proxies, origins) = (list(&self.s3_trusted_proxy), list(&self.s3_cors_origin));
         let (qkd_peers, buckets, disks) = (list(&self.qkd_peer), list(&self.bucket), list(&self.disk));
-        let website_domains = list(&self.website_domain);
+        let (website_domains, ca_names) = (list(&self.website_domain), list(&self.private_ca_name));
         let given = [
             ("data", &self.data),
             ("keys", &self.keys),
@@ -353,6 +366,9 @@ impl ServeArgs {
             ("admin.oidc_secret_file", &self.admin_oidc_secret_file),
             ("admin.oidc_scopes", &self.admin_oidc_scopes),
             ("admin.oidc_ca", &self.admin_oidc_ca),
+            ("private_ca.enabled", &self.private_ca),
+            ("private_ca.names", &ca_names),
+            ("private_ca.fingerprint", &self.private_ca_fingerprint),
             ("website.listen", &self.website),
             ("website.domains", &website_domains),
             ("website.tls_cert", &self.website_tls_cert),

@@ -1,6 +1,7 @@
 //! Chooses the endpoint, access key, region and CA certificate from flags, the environment, a saved connection, AWS profiles
 //! and the settings of this host.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use client::{Credentials, Endpoint, Options};
@@ -20,6 +21,7 @@ pub(crate) const DEFAULT_KEYS: &str = "entangle-data-keys";
 pub(super) const KEY_ADVICE: &str =
     "set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name a keys directory with --keys or a profile with --profile";
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:9000";
+const DEFAULT_HTTPS_ENDPOINT: &str = "https://127.0.0.1:9000";
 
 /// Where the endpoint of a connection came from, which decides the advice after a failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,6 +56,25 @@ impl Connection {
         Self::resolve_on(args, environment, || HostSettings::find(environment))
     }
 
+    /// For a command that needs no access key. A key in the environment, which may be meant for another store, then has no
+    /// bearing on the endpoint.
+    pub(crate) fn without_key(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
+        let (saved, host) = (SavedConnections::read(environment)?, HostSettings::find(environment).ok().flatten());
+        let is_open = find_endpoint(args, environment).is_none() && keys_ca(args, environment).is_none();
+        let of_host = host.as_ref().and_then(|host| host.endpoint.parse::<Endpoint>().ok());
+        let (endpoint, source) = match (saved.current(), of_host) {
+            (Some(saved), _) if is_open => (saved.endpoint.clone(), Source::Saved),
+            (None, Some(endpoint)) if is_open => (endpoint, Source::Host),
+            _ => (endpoint(args, environment)?, Source::Given),
+        };
+        Ok(Self { source, ..Self::to(endpoint, args, environment).with_known_ca(args, environment, || host) })
+    }
+
+    /// An unsigned connection for a login. It trusts the CA of an earlier login to the same endpoint, if there was one.
+    pub(crate) fn for_login(endpoint: Endpoint, args: &RemoteArgs, environment: &Environment) -> Self {
+        Self::to(endpoint, args, environment).with_known_ca(args, environment, || None)
+    }
+
     /// A connection with exactly these settings.
     pub(crate) fn given(options: Options, origin: Option<String>) -> Self {
         Self {
@@ -75,10 +96,10 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let connection = Self::without_host(args, environment)?;
         if connection.origin.is_some() || chooses_profile(args, environment) {
-            return Ok(connection);
+            return Ok(connection.with_known_ca(args, environment, || find_host().ok().flatten()));
         }
         Ok(match find_host() {
-            Ok(Some(host)) => connection.with_host(host, find_endpoint(args, environment).is_some()),
+            Ok(Some(host)) => connection.with_host(host, args, environment),
             Ok(None) => connection,
             Err(error) => Self { unused_host: Some(Failure::of(&error).sentence), ..connection },
         })
@@ -108,8 +129,7 @@ impl Connection {
 
     /// Like [`Connection::resolve`], but takes no setting from an AWS file or from this host's node.
     pub(super) fn without_profile(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
-        let (source, text) = find_endpoint(args, environment).unwrap_or(("the default", DEFAULT_ENDPOINT));
-        let endpoint: Endpoint = text.parse().map_err(|error| Failure::usage(format!("{source}: {error}")))?;
+        let endpoint = endpoint(args, environment)?;
         let found = if args.profile.is_some() { None } else { find_credentials(args, environment)? };
         let (credentials, origin) = found.unzip();
         let mut options = Options { credentials, ca: find_ca(args, environment), ..Options::new(endpoint) };
@@ -120,7 +140,7 @@ impl Connection {
         if origin.is_none() && environment.get("ENTANGLE_KEYS").is_none() && !chooses_profile(args, environment) {
             let saved = SavedConnections::read(environment)?;
             if let Some(saved) = if has_endpoint { saved.get(&options.endpoint) } else { saved.current() } {
-                return Ok(Self::of_saved(saved, options));
+                return Ok(Self::of_saved(saved, options, chosen_ca(args, environment)));
             }
         }
         let is_overridden = args.profile.is_some() || has_endpoint;
@@ -163,19 +183,51 @@ impl Connection {
         note.unwrap_or_default()
     }
 
+    fn to(endpoint: Endpoint, args: &RemoteArgs, environment: &Environment) -> Self {
+        Self::given(Options { ca: find_ca(args, environment), ..Options::new(endpoint) }, None)
+    }
+
+    /// Prefers a CA that is known for this very endpoint to `AWS_CA_BUNDLE` and a profile's `ca_bundle`, which may be meant for
+    /// other services.
+    fn with_known_ca(
+        mut self,
+        args: &RemoteArgs,
+        environment: &Environment,
+        find_host: impl FnOnce() -> Option<HostSettings>,
+    ) -> Self {
+        let endpoint = &self.options.endpoint;
+        if !endpoint.is_https() || self.source == Source::Saved || chosen_ca(args, environment).is_some() {
+            return self;
+        }
+        let key_file = credentials::path_in(keys_directory(args, environment)).display().to_string();
+        let is_of_keys = self.origin == Some(key_file)
+            || (find_endpoint(args, environment).is_none() && endpoint.to_string() == DEFAULT_HTTPS_ENDPOINT);
+        // Another endpoint may be a load balancer with a certificate of its own.
+        let of_keys = keys_ca(args, environment).filter(|_| is_of_keys && endpoint.is_loopback());
+        let is_own = |host: &HostSettings| {
+            host.endpoint.parse::<Endpoint>().is_ok_and(|own| profile::is_same_server(&own, endpoint))
+        };
+        let known = of_keys
+            .or_else(|| find_host().filter(is_own)?.ca.filter(|path| File::open(path).is_ok()))
+            .or_else(|| SavedConnections::read(environment).ok()?.get(endpoint)?.ca.clone());
+        self.options.ca = known.or(self.options.ca);
+        self
+    }
+
     /// The only place that takes a saved key, and it takes the saved endpoint with it.
-    fn of_saved(saved: &Saved, options: Options) -> Self {
+    fn of_saved(saved: &Saved, options: Options, chosen_ca: Option<PathBuf>) -> Self {
         let options = Options {
             endpoint: saved.endpoint.clone(),
             credentials: Some(saved.credentials.clone()),
-            ca: options.ca.or_else(|| saved.ca.clone()),
+            ca: chosen_ca.or_else(|| saved.ca.clone()).or(options.ca),
             ..options
         };
         Self { source: Source::Saved, ..Self::given(options, Some("the saved connection".to_owned())) }
     }
 
     /// A user who may not read the keys directory can still read a public ledger, so that is no failure.
-    fn with_host(self, host: HostSettings, has_endpoint: bool) -> Self {
+    fn with_host(self, host: HostSettings, args: &RemoteArgs, environment: &Environment) -> Self {
+        let has_endpoint = find_endpoint(args, environment).is_some();
         let endpoint = match host.endpoint.parse::<Endpoint>() {
             Ok(endpoint) => endpoint,
             Err(error) => return Self { unused_host: Some(error.to_string()), ..self },
@@ -187,7 +239,7 @@ impl Connection {
         if !has_endpoint {
             connection.options.endpoint = endpoint;
         }
-        connection.options.ca = connection.options.ca.take().or(host.ca);
+        connection.options.ca = chosen_ca(args, environment).or(host.ca).or(connection.options.ca);
         let path = credentials::path_in(&host.keys);
         match credentials::read(&path) {
             Ok(Some(key)) => {
@@ -238,13 +290,29 @@ fn find_endpoint<'a>(args: &'a RemoteArgs, environment: &'a Environment) -> Opti
     flag.or_else(|| environment.first(&["ENTANGLE_ENDPOINT", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]))
 }
 
-fn find_ca(args: &RemoteArgs, environment: &Environment) -> Option<PathBuf> {
-    args.ca.clone().or_else(|| ca_variable(environment))
+/// The given endpoint, or else the default port, with HTTPS if the node of the keys directory uses the private CA.
+fn endpoint(args: &RemoteArgs, environment: &Environment) -> Result<Endpoint, Failure> {
+    let default = if keys_ca(args, environment).is_some() { DEFAULT_HTTPS_ENDPOINT } else { DEFAULT_ENDPOINT };
+    let (source, text) = find_endpoint(args, environment).unwrap_or(("the default", default));
+    text.parse().map_err(|error| Failure::usage(format!("{source}: {error}")))
 }
 
-/// The CA certificate that the environment names.
-pub(crate) fn ca_variable(environment: &Environment) -> Option<PathBuf> {
-    environment.first(&["ENTANGLE_CA", "AWS_CA_BUNDLE"]).map(|(_, path)| PathBuf::from(path))
+fn find_ca(args: &RemoteArgs, environment: &Environment) -> Option<PathBuf> {
+    chosen_ca(args, environment).or_else(|| environment.get("AWS_CA_BUNDLE").map(PathBuf::from))
+}
+
+/// The CA certificate that was named for this program, and so comes before all others.
+pub(super) fn chosen_ca(args: &RemoteArgs, environment: &Environment) -> Option<PathBuf> {
+    args.ca.clone().or_else(|| environment.get("ENTANGLE_CA").map(PathBuf::from))
+}
+
+/// The certificate of the private CA in the keys directory, if its node uses that CA.
+pub(super) fn keys_ca(args: &RemoteArgs, environment: &Environment) -> Option<PathBuf> {
+    Some(keys_directory(args, environment).join(frontend::CA_FILE)).filter(|path| path.is_file())
+}
+
+fn keys_directory<'a>(args: &'a RemoteArgs, environment: &'a Environment) -> &'a Path {
+    args.keys.as_deref().unwrap_or_else(|| Path::new(environment.get("ENTANGLE_KEYS").unwrap_or(DEFAULT_KEYS)))
 }
 
 fn find_region(environment: &Environment) -> Option<&str> {
@@ -283,7 +351,7 @@ fn find_credentials(args: &RemoteArgs, environment: &Environment) -> Result<Opti
             (None, Some(_)) => return Err(Failure::usage(format!("{secret} is set, but {access} is not; set both"))),
         }
     }
-    let path = credentials::path_in(Path::new(environment.get("ENTANGLE_KEYS").unwrap_or(DEFAULT_KEYS)));
+    let path = credentials::path_in(keys_directory(args, environment));
     Ok(credentials::read(&path)?.map(|read| (read, path.display().to_string())))
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::host::{Certificate, Host, Port};
 use node::Node;
 use s3wire::request::dates;
-use serving::{Tls, TlsConfig};
+use serving::Tls;
 
 /// Enough of `/proc/cpuinfo` for its first processor.
 const SYSTEM_FILE_LEN_MAX: u64 = 16 * 1024;
@@ -42,8 +42,8 @@ pub struct BoundPort {
     pub name: &'static str,
     /// Where it listens.
     pub address: SocketAddr,
-    /// Its certificate and the files of that, if it serves HTTPS.
-    pub tls: Option<(Tls, TlsConfig)>,
+    /// Its certificate, if it serves HTTPS.
+    pub tls: Option<Tls>,
 }
 
 impl HostReport {
@@ -73,10 +73,13 @@ impl BoundPort {
         let shown = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
         let mut port = Port::default();
         (port.name, port.listen) = (self.name.to_owned(), self.address.to_string());
-        port.certificate = self.tls.as_ref().map(|(tls, files)| {
+        port.certificate = self.tls.as_ref().map(|tls| {
             let mut certificate = Certificate::default();
             certificate.expires_s = tls.expires_s();
-            (certificate.file, certificate.key_file) = (shown(&files.cert), shown(&files.key));
+            certificate.ca_fingerprint = tls.ca().map(|ca| ca.fingerprint().to_string());
+            if let Some(files) = tls.files() {
+                (certificate.file, certificate.key_file) = (shown(&files.cert), shown(&files.key));
+            }
             certificate
         });
         port

@@ -1,4 +1,4 @@
-//! The admin port. Health, readiness, metrics and status are read-only and need no sign-in; the console is in `console/`.
+//! The admin port. Health, readiness, metrics, status and the CA's certificate are read-only and need no sign-in; the console is in `console/`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use node::Node;
-use serving::{Metrics, metrics_response, plain_response};
+use serving::{Metrics, PrivateCa, metrics_response, plain_response};
 
 use crate::console::{self, Console};
 use crate::status::{self, LinksReport};
@@ -21,18 +21,25 @@ pub struct AdminService {
     running: Option<(Node, Arc<Metrics>)>,
     links: Option<LinksReport>,
     console: Option<Arc<Console>>,
+    ca: Option<Arc<PrivateCa>>,
 }
 
 impl AdminService {
     /// Without `console`, the port serves only health, metrics and status.
     pub fn new(node: Node, metrics: Arc<Metrics>, links: Option<LinksReport>, console: Option<Console>) -> Self {
-        Self { running: Some((node, metrics)), links, console: console.map(Arc::new) }
+        Self { running: Some((node, metrics)), links, console: console.map(Arc::new), ca: None }
+    }
+
+    /// Serves the certificate of the private CA, if the node has one.
+    #[must_use]
+    pub fn with_ca(self, ca: Option<Arc<PrivateCa>>) -> Self {
+        Self { ca, ..self }
     }
 
     /// For a node that waits for its key service: it is alive, and not ready.
     #[must_use]
     pub fn waiting() -> Self {
-        Self { running: None, links: None, console: None }
+        Self { running: None, links: None, console: None, ca: None }
     }
 
     fn respond(&self, method: &Method, path: &str) -> Response<Full<Bytes>> {
@@ -56,6 +63,10 @@ impl AdminService {
                 Err(error) => plain_response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
             },
             "/metrics" => metrics_response(metrics),
+            "/ca.pem" => match &self.ca {
+                Some(ca) => plain_response(StatusCode::OK, "application/x-pem-file", ca.pem()),
+                None => plain_response(StatusCode::NOT_FOUND, "text/plain", "This node does not use the private CA.\n"),
+            },
             _ if self.console.is_some() => plain_response(
                 StatusCode::NOT_FOUND,
                 "text/plain",

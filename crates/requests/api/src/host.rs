@@ -43,8 +43,11 @@ pub struct Port {
 pub struct Certificate {
     /// When it expires; `null` if its dates cannot be read.
     pub expires_s: Option<u64>,
-    /// The file on the node from which it is loaded.
+    /// The file on the node from which it is loaded; empty if the private CA issues it.
     pub file: String,
-    /// The file of its private key.
+    /// The file of its private key; empty if the private CA issues it.
     pub key_file: String,
+    /// The fingerprint of the private CA, if that CA issues it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_fingerprint: Option<String>,
 }

@@ -10,7 +10,7 @@ use access::sts::SignOnConfig;
 use admin::{LinksReport, TokenIssuer};
 use s3::limits::SENDING_LEN_MAX;
 use serving::limits::{BODY_IDLE_TIMEOUT, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT};
-use serving::{TlsConfig, TrustedProxies};
+use serving::{PrivateCaConfig, TlsConfig, TrustedProxies};
 
 use crate::limits::{DOCUMENTS_LEN_MAX, KEEP_ALIVE_AFTER};
 
@@ -29,8 +29,12 @@ pub struct PortsConfig {
     pub sign_on: Option<SignOnConfig>,
     /// Serve the S3 port over HTTPS.
     pub tls: Option<TlsConfig>,
+    /// Serve the S3 and admin ports over HTTPS with certificates from the private CA, unless they have files.
+    pub private_ca: Option<PrivateCaConfig>,
     /// Domains whose subdomains name buckets (`bucket.s3.example.com`), without port.
     pub domains: Vec<String>,
+    /// The URL at which clients reach the cluster, which the console shows; `None`: this node's S3 port.
+    pub endpoint: Option<String>,
     /// Where the websites of buckets are served; `None`: nowhere.
     pub website: Option<SocketAddr>,
     /// Serve the website port over HTTPS.
@@ -94,7 +98,9 @@ impl PortsConfig {
             console: true,
             sign_on: None,
             tls: None,
+            private_ca: None,
             domains: Vec::new(),
+            endpoint: None,
             website: None,
             website_tls: None,
             website_domains: Vec::new(),

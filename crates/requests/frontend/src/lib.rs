@@ -22,6 +22,7 @@ mod error_fields;
 mod forwarded;
 mod health;
 mod hosts;
+mod https;
 #[doc(hidden)]
 pub mod keep_alive;
 pub mod limits;
@@ -39,8 +40,9 @@ pub use access::sts::SignOnConfig;
 pub use admin::{LinksReport, TokenIssuer, evaluate_layout};
 pub use config::{OtherGroups, PortsConfig};
 pub use forwarded::ForwardedRequests;
+pub use https::{CA_PATH, NEWEST_CA_PATH};
 pub use ports::Ports;
 pub use s3wire::host::DomainError;
-pub use serving::{BindError, TlsConfig, TrustedProxies};
+pub use serving::{BindError, CA_FILE, Fingerprint, PrivateCaConfig, TlsConfig, TrustedProxies};
 pub use waiting::serve_while_waiting;
 pub use witness_port::WitnessPort;

@@ -27,7 +27,7 @@ use s3wire::request::{Address, Query, RequestIds, Resource, find, normalize};
 use s3wire::response::of_error;
 use s3wire::signature;
 use s3wire::summary::HeadSummary;
-use serving::{Metrics, Peer, TrustedProxies};
+use serving::{Metrics, Peer, PrivateCa, TrustedProxies};
 use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
 
@@ -37,7 +37,7 @@ use crate::documents::Documents;
 use crate::error_fields::Target;
 use crate::limits::{KEEP_ALIVE_DELAY_FACTOR, KEEP_ALIVE_INTERVAL};
 use crate::response::{self, CountedBody};
-use crate::{health, hosts, keep_alive, minio_admin};
+use crate::{health, hosts, https, keep_alive, minio_admin};
 
 /// Serves the requests of this group.
 #[derive(Clone)]
@@ -64,6 +64,8 @@ pub(crate) struct Pipeline {
     pub(crate) owner_id: String,
     /// Whether the S3 port has TLS.
     pub(crate) is_secure: bool,
+    /// The private CA, if the node uses it.
+    pub(crate) ca: Option<Arc<PrivateCa>>,
     /// Time without a byte after which a request body counts as stalled.
     pub(crate) body_idle: Duration,
     /// Time after which a copy or a completion sends its status before its outcome.
@@ -281,6 +283,10 @@ impl Pipeline {
         {
             context.set_operation("Health");
             return Ok(Plan::Respond(response));
+        }
+        if https::asks_for_ca(head, &address) {
+            context.set_operation("GetCaCertificate");
+            return https::respond_with_ca(self.ca.as_deref(), &self.node, head).map(Plan::Respond);
         }
         if address.host_bucket.is_none() && head.uri.path().starts_with(minio_admin::PREFIX) {
             Box::pin(minio_admin::refuse(&self.node, head)).await?;

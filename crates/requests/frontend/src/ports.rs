@@ -18,7 +18,7 @@ use s3wire::body::RequestBody;
 use s3wire::host::Domains;
 use s3wire::request::RequestIds;
 use serving::limits::{admin_connections, client_connections};
-use serving::{BindError, Certificates, Metrics, Port, Tls, listen};
+use serving::{BindError, Certificates, Metrics, Port, PrivateCa, Tls, listen};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -27,6 +27,7 @@ use crate::config::PortsConfig;
 use crate::cors::CorsHandler;
 use crate::documents::Documents;
 use crate::forwarded::ForwardedRequests;
+use crate::https::Https;
 use crate::limits::WEBSITE_CONNECTIONS_DIVISOR;
 use crate::pipeline::{Pipeline, PipelineService};
 use crate::routing::{ClientService, ForwardedCounts, RouterService, Sender, WebsiteRouter};
@@ -42,6 +43,7 @@ pub struct Ports {
     website: Option<WebsitePort>,
     tls: Option<Tls>,
     admin_tls: Option<Tls>,
+    ca: Option<Arc<PrivateCa>>,
     domains: Domains,
     forwarded: ForwardedRequests,
     access_log: Option<(AccessLog, std::thread::JoinHandle<()>)>,
@@ -95,12 +97,13 @@ impl std::fmt::Debug for Ports {
 }
 
 impl Ports {
-    /// Binds the ports and reads the TLS files.
+    /// Binds the ports, and reads or issues their certificates.
     #[boxed]
     pub async fn bind(config: PortsConfig, node: Node) -> Result<Self, BindError> {
         let domains = Domains::new(&config.domains).map_err(|error| BindError::Domain(error.into()))?;
-        let tls = config.tls.as_ref().map(Tls::load).transpose()?;
-        let admin_tls = config.admin.and(config.admin_tls.as_ref()).map(Tls::load).transpose()?;
+        let https = Https::open(&config, &node)?;
+        let tls = https.tls(config.tls.as_ref())?;
+        let admin_tls = if config.admin.is_some() { https.tls(config.admin_tls.as_ref())? } else { None };
         let (s3, s3_address) = listen(config.s3).await?;
         let admin = match config.admin {
             Some(address) => Some(listen(address).await?),
@@ -110,7 +113,7 @@ impl Ports {
         if tls.is_none() && !s3_address.ip().is_loopback() {
             tracing::warn!(
                 address = %s3_address,
-                "the S3 port is served without TLS to other machines: anyone on the network path can read the objects; give --s3-tls-cert and --s3-tls-key"
+                "the S3 port is served without TLS to other machines: anyone on the network path can read the objects; give --s3-tls-cert and --s3-tls-key, or --private-ca"
             );
         }
         let forwarded = ForwardedRequests::new(node.clone());
@@ -118,7 +121,8 @@ impl Ports {
             AccessLog::open(path).map_err(|source| BindError::AccessLog { path: path.clone(), source })
         };
         let access_log = config.access_log.as_ref().map(open).transpose()?;
-        Ok(Self { config, node, s3, s3_address, admin, website, tls, admin_tls, domains, forwarded, access_log })
+        let ca = https.ca;
+        Ok(Self { config, node, s3, s3_address, admin, website, tls, admin_tls, ca, domains, forwarded, access_log })
     }
 
     /// Serves the requests of stateless gateways while this node's ports are served.
@@ -189,7 +193,7 @@ impl Ports {
                 metrics: None,
             };
             port.serve(
-                AdminService::new(self.node.clone(), metrics, self.config.links.clone(), console),
+                AdminService::new(self.node.clone(), metrics, self.config.links.clone(), console).with_ca(self.ca),
                 stopped.clone(),
             )
         });
@@ -258,7 +262,8 @@ impl Ports {
             ids: RequestIds::new(RandomState::new().hash_one(self.s3_address)),
             metrics: Arc::clone(metrics),
             owner_id: s3.owner_id().to_owned(),
-            is_secure: config.tls.is_some(),
+            is_secure: self.tls.is_some(),
+            ca: self.ca.clone(),
             body_idle: config.body_idle_timeout,
             keep_alive_after: config.keep_alive_after,
             stopped,
@@ -266,12 +271,11 @@ impl Ports {
     }
 
     fn bound_ports(&self) -> Vec<BoundPort> {
-        let config = &self.config;
         let website_tls = self.website.as_ref().and_then(|website| website.tls.clone());
         [
-            ("s3", Some(self.s3_address), self.tls.clone().zip(config.tls.clone())),
-            ("admin", self.admin_address(), self.admin_tls.clone().zip(config.admin_tls.clone())),
-            ("website", self.website_address(), website_tls.zip(config.website_tls.clone())),
+            ("s3", Some(self.s3_address), self.tls.clone()),
+            ("admin", self.admin_address(), self.admin_tls.clone()),
+            ("website", self.website_address(), website_tls),
         ]
         .into_iter()
         .filter_map(|(name, address, tls)| Some(BoundPort { name, address: address?, tls }))
@@ -290,8 +294,9 @@ impl Ports {
             authenticator: pipeline.authenticator.clone(),
             identities: pipeline.identities.clone(),
             region: self.config.region.clone(),
+            endpoint: self.config.endpoint.clone(),
             port: self.s3_address.port(),
-            has_tls: self.config.tls.is_some(),
+            has_tls: self.tls.is_some(),
         };
         let sign_on = self.config.sign_on.clone().map(|config| SignOn::new(self.node.clone(), config));
         Console::new(self.node.clone(), s3, self.admin_tls.is_some(), sign_on)

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket};
 
+use crate::private_ca::CaError;
+
 /// Connections that wait to be accepted. The kernel lowers this to `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
 
@@ -36,6 +38,9 @@ pub enum BindError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The private CA cannot issue a certificate.
+    #[error(transparent)]
+    PrivateCa(#[from] CaError),
     /// The access log cannot be opened.
     #[error("cannot write the access log {path}: {source}; choose a file in a directory that this user may write to")]
     AccessLog {

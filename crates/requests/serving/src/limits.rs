@@ -29,7 +29,7 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time at the start of a shutdown in which open connections may send another request. Its response closes the
 /// connection; closing at once would reset a request that is already on its way.
 pub const LINGER: Duration = Duration::from_millis(250);
-/// Time after which changed TLS files are noticed.
+/// Time after which changed TLS files, or an issued certificate that is due for renewal, are noticed.
 pub const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// As many of `planned` client connections as the limit on open files allows. Logs a warning if that is fewer.

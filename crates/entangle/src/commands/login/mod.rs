@@ -2,8 +2,6 @@
 
 mod key;
 
-use std::path::Path;
-
 use client::{Endpoint, Error, Options};
 use serde_json::json;
 
@@ -12,31 +10,44 @@ use crate::cli::login::{LoginArgs, LogoutArgs};
 use crate::console::{Console, Report};
 use crate::exit::{Exit, Failure};
 use crate::remote::saved::{self, SavedConnections};
-use crate::remote::{Connection, Remote, Source, ca_variable, is_unknown_route};
+use crate::remote::{Connection, Remote, Source, is_unknown_route, trust};
 use crate::settings::Environment;
 
 pub(super) async fn run_login(args: &LoginArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let endpoint = parse(&args.url)?;
-    if args.ca.is_some() && !endpoint.is_https() {
-        return Err(Failure::usage("--ca needs a URL that begins with https://").into());
+    let names_ca = args.ca.is_some() || args.fingerprint.is_some();
+    if names_ca && !endpoint.is_https() {
+        return Err(Failure::usage("--ca and --fingerprint need a URL that begins with https://").into());
     }
     // Whatever would keep the connection from being saved comes before the question for the secret.
     saved::directory(environment)?;
-    let known = SavedConnections::read(environment)?;
-    let known_ca = known.get(&endpoint).and_then(|saved| saved.ca.clone());
-    let ca = args.ca.clone().or_else(|| ca_variable(environment)).or(known_ca).filter(|_| endpoint.is_https());
+    SavedConnections::read(environment)?;
+    let flags = RemoteArgs { ca: args.ca.clone(), keys: args.keys.clone(), ..RemoteArgs::default() };
+    let known = Connection::for_login(endpoint.clone(), &flags, environment);
+    let pinned = Box::pin(trust::pin(&known, args.fingerprint, &flags, console, environment)).await?;
+    let ca =
+        pinned.as_ref().map(|pinned| pinned.path().to_owned()).or(known.options.ca).filter(|_| endpoint.is_https());
     let (credentials, origin) = key::find(args, environment)?;
     let options = Options { credentials: Some(credentials.clone()), ca: ca.clone(), ..Options::new(endpoint.clone()) };
     check(&Remote::with_options(options, origin.clone())?, &origin).await?;
     let file = SavedConnections::save(environment, &endpoint, &credentials, ca.as_deref())?;
 
     let (id, file) = (credentials.access_key(), file.display().to_string());
-    let warnings = warnings(&endpoint, args.ca.as_deref(), environment);
+    let warnings = warnings(&endpoint, names_ca, environment);
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
-    Ok(Report::done(
-        json!({ "endpoint": endpoint.to_string(), "access_key": id, "file": file, "warnings": warnings }),
-        format!("Logged in to {endpoint} with the access key {id}.\nThe connection is saved in {file}."),
-    ))
+    let fingerprint = ca.as_deref().and_then(trust::fingerprint_of_file).map(|fingerprint| fingerprint.to_string());
+    let trusted =
+        fingerprint.as_ref().map(|fingerprint| format!("\nIt trusts the CA {fingerprint}.")).unwrap_or_default();
+    let document = json!({
+        "endpoint": endpoint.to_string(),
+        "access_key": id,
+        "ca_fingerprint": fingerprint,
+        "file": file,
+        "warnings": warnings,
+    });
+    let text =
+        format!("Logged in to {endpoint} with the access key {id}.\nThe connection is saved in {file}.{trusted}");
+    Ok(Report::done(document, text))
 }
 
 pub(super) fn run_logout(args: &LogoutArgs, environment: &Environment) -> anyhow::Result<Report> {
@@ -86,14 +97,14 @@ async fn check(remote: &Remote, origin: &str) -> Result<(), Failure> {
 }
 
 /// What the user should know about the connection that was just saved.
-fn warnings(endpoint: &Endpoint, ca: Option<&Path>, environment: &Environment) -> Vec<String> {
+fn warnings(endpoint: &Endpoint, names_ca: bool, environment: &Environment) -> Vec<String> {
     let mut warnings = Vec::new();
     if !endpoint.is_https() && !endpoint.is_loopback() {
         warnings
             .push(format!("{endpoint} does not use HTTPS, so others on the network can read objects and new secrets"));
     }
-    if ca.zip(ca_variable(environment)).is_some_and(|(given, variable)| variable != given) {
-        warnings.push("ENTANGLE_CA or AWS_CA_BUNDLE overrides the saved CA; unset it for later commands".to_owned());
+    if names_ca && environment.get("ENTANGLE_CA").is_some() {
+        warnings.push("ENTANGLE_CA overrides the saved CA; unset it for later commands".to_owned());
     }
     match Connection::resolve(&RemoteArgs::default(), environment) {
         Ok(next) if next.source == Source::Saved && next.options.endpoint == *endpoint => {}

@@ -262,3 +262,36 @@ fn the_key_of_the_host_only_replaces_an_unsigned_request() {
     home.log_in("https://localhost:2", "saved");
     assert_eq!(access_key(&resolve(&none, &[])), Some("saved"));
 }
+
+#[test]
+fn a_ca_of_the_endpoint_comes_before_that_of_aws_and_after_a_named_one() {
+    const HOST: &str = "https://localhost:1";
+    const SAVED: &str = "https://localhost:2";
+    let (home, keys) = (Home::new("", ""), tempfile::tempdir().unwrap());
+    let of_host = keys.path().join(frontend::CA_FILE);
+    std::fs::write(&of_host, rcgen::generate_simple_self_signed(Vec::<String>::new()).unwrap().cert.pem()).unwrap();
+    let key = Credentials::new("app", SECRET);
+    credentials::write(&credentials::path_in(keys.path()), &key).unwrap();
+    let resolve = |args: &RemoteArgs, variables: &[(&str, &str)]| {
+        let environment = home.environment(&[variables, &[("AWS_CA_BUNDLE", "aws.pem")]].concat());
+        let host = HostSettings { ca: Some(of_host.clone()), ..host(HOST, keys.path()) };
+        Connection::resolve_on(args, &environment, || Ok(Some(host))).unwrap().options
+    };
+    let (none, own_key) = (RemoteArgs::default(), [("AWS_ACCESS_KEY_ID", "app"), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
+    assert_eq!(resolve(&none, &[]).ca.as_ref(), Some(&of_host));
+    assert_eq!(resolve(&endpoint_flag(HOST), &own_key).ca.as_ref(), Some(&of_host));
+    assert_eq!(resolve(&endpoint_flag(SAVED), &own_key).ca, Some("aws.pem".into()));
+    assert_eq!(resolve(&none, &[("ENTANGLE_CA", "own.pem")]).ca, Some("own.pem".into()));
+
+    let by_keys = RemoteArgs { keys: Some(keys.path().to_owned()), ..none.clone() };
+    assert_eq!(resolve(&by_keys, &[]).endpoint.to_string(), DEFAULT_HTTPS_ENDPOINT);
+    assert_eq!(resolve(&by_keys, &[]).ca.as_ref(), Some(&of_host));
+    assert_eq!(resolve(&by_keys, &[("AWS_ENDPOINT_URL", "https://s3.example.org")]).ca, Some("aws.pem".into()));
+
+    let endpoint = SAVED.parse().unwrap();
+    SavedConnections::save(&home.environment(&[]), &endpoint, &key, Some(&of_host)).unwrap();
+    let saved = Some(home.0.path().join(".entangle/ca-localhost-2.pem"));
+    assert_eq!(resolve(&none, &[]).ca, saved);
+    assert_eq!(resolve(&endpoint_flag(SAVED), &own_key).ca, saved);
+    assert_eq!(resolve(&none, &[("ENTANGLE_CA", "own.pem")]).ca, Some("own.pem".into()));
+}

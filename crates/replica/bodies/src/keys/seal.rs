@@ -76,13 +76,15 @@ pub(super) struct Generation {
     secrets: LessSafeKey,
     pub(super) bodies: Sealer,
     sessions: Zeroizing<[u8; 32]>,
+    https_ca: Zeroizing<[u8; 32]>,
 }
 
 impl Generation {
     fn new(key: &[u8; 32]) -> Arc<Self> {
         let secrets = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("an AES-256 key has 32 bytes"));
         let sessions = Zeroizing::new(blake3::derive_key("entangle/session/v1 key", key));
-        Arc::new(Self { secrets, bodies: Sealer::new(key), sessions })
+        let https_ca = Zeroizing::new(blake3::derive_key("entangle/https-ca/v1 key", key));
+        Arc::new(Self { secrets, bodies: Sealer::new(key), sessions, https_ca })
     }
 
     /// The tag of a session, which compares in constant time, and its secret key.
@@ -129,6 +131,12 @@ impl ClusterKey {
         stored.extend(rotated.map(|(key, _)| Generation::new(&key)));
         let all = self.0.read();
         all.keys[..=all.current].iter().all(|key| stored.iter().any(|other| other.sessions == key.sessions))
+    }
+
+    /// The secret of a private CA for HTTPS from each key that has been in use, oldest first.
+    pub fn https_ca_secrets(&self) -> Vec<Zeroizing<[u8; 32]>> {
+        let all = self.0.read();
+        all.keys[..=all.current].iter().map(|key| key.https_ca.clone()).collect()
     }
 
     /// The key that seals.

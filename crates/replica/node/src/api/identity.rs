@@ -11,6 +11,7 @@ use types::Op;
 use types::identity::IdentityChange;
 use types::state::ReadError;
 use types::{OrderKey, Outcome, ReplicaId};
+use zeroize::Zeroizing;
 
 use super::Node;
 use crate::error::WriteError;
@@ -124,6 +125,12 @@ impl Node {
     #[must_use]
     pub fn verify_session(&self, session: &[u8], tag: &[u8; 32]) -> Option<Secret> {
         self.group().host.keys.cluster.verify_session(session, tag)
+    }
+
+    /// The secret of a private CA for HTTPS from each cluster key that has been in use, oldest first. Every member derives the same.
+    #[must_use]
+    pub fn https_ca_secrets(&self) -> Vec<Zeroizing<[u8; 32]>> {
+        self.group().host.keys.cluster.https_ca_secrets()
     }
 
     /// Replaces the cluster key and the CA key at all members, and returns those members.

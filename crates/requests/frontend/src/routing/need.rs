@@ -12,8 +12,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use types::GroupId;
 
 use super::native;
-use crate::health;
 use crate::pipeline::Pipeline;
+use crate::{health, https};
 
 /// The parameters that read a setting of a bucket.
 const SETTINGS: [&str; 22] = [
@@ -134,6 +134,7 @@ pub(super) fn of(pipeline: &Pipeline, head: &Parts, is_trusted: bool) -> S3Resul
     let is_listening = head.method == Method::GET && query.get("events").is_some();
     Ok(match addressed {
         _ if health::probe(&pipeline.node, head, &address, &query).is_some() => Need::Probe.into(),
+        _ if https::asks_for_ca(head, &address) => Need::Probe.into(),
         _ if address.resource == Resource::Native => return native::of(&pipeline.node, head, &query, is_trusted),
         // Never forwarded: only this node knows whether the gateway's token is data-only.
         _ if sts::is_addressed(head, &address, &query) => Need::Here.into(),
