@@ -87,7 +87,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     Ok(())
 }
 
-/// Asks the members to add this node, until they have, or until the member whose name it has turns out to be running.
+/// Asks the members to add this node, until they have added or forgotten it, or the member whose name it has turns out to
+/// be running.
 pub(crate) async fn request_membership(node: node::Node, role: MemberRole) {
     let mut logged = String::new();
     while !node.membership().has(node.replica()) {
@@ -97,6 +98,7 @@ pub(crate) async fn request_membership(node: node::Node, role: MemberRole) {
                 tracing::warn!(%reason, "this node no longer asks to become a member; stop it, or run `entangle cluster replace`");
                 return;
             }
+            Err(node::OperateError::Forgotten) => return,
             Err(error) if error.to_string() != logged => {
                 logged = error.to_string();
                 tracing::info!(reason = %logged, "this node is not a member yet; asking again");

@@ -12,7 +12,7 @@ use types::state::ReadError;
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
-use crate::error::{ChangeError, WriteError};
+use crate::error::{ChangeError, StopReason, WriteError};
 use crate::group::reconfig::{self, Change, MemberRole};
 use crate::jobs::health::guards;
 use crate::jobs::health::permit::{self, StopRefusal};
@@ -36,6 +36,9 @@ pub enum OperateError {
     /// The member whose name this node has is running.
     #[error("{0}")]
     NamesakeRunning(String),
+    /// The cluster has removed this node before it became a member.
+    #[error("the cluster has removed this node")]
+    Forgotten,
     /// The command was not executed, or its outcome is unknown.
     #[error(transparent)]
     Write(#[from] WriteError),
@@ -120,7 +123,7 @@ impl Node {
         self.group().state.read(|rows| query::qkd(rows))
     }
 
-    /// Asks the nearest member to make this node a member.
+    /// Asks the nearest member to make this node a member. A node that the cluster has forgotten stops, like a removed member.
     #[boxed]
     pub async fn request_membership(&self, role: MemberRole) -> Result<(), OperateError> {
         let request = match role {
@@ -132,7 +135,11 @@ impl Node {
         for link in self.group().links.nearest_first() {
             match request.send_untimed(link.as_ref()).await {
                 Ok(Raw(response)) if response.is_empty() => return Ok(()),
-                Ok(Raw(response)) => match decode(&response) {
+                Ok(Raw(response)) => match decode::<ReplicaId>(&response) {
+                    Ok(own) if own == self.replica() => {
+                        self.group().fail(StopReason::Removed);
+                        return Err(OperateError::Forgotten);
+                    }
                     Ok(old) => {
                         self.group().readiness.note_joining(false);
                         return Err(OperateError::NamesakeRunning(ChangeError::Running(old).to_string()));

@@ -145,7 +145,12 @@ pub(super) async fn serve(
     })
 }
 
+/// A response that is not empty ends the node's requests: it names the running member with the node's name, or the node
+/// itself if `cluster remove` has forgotten it.
 async fn promote(group: &Group, node: ReplicaId, role: MemberRole) -> Result<Bytes, ChangeError> {
+    if group.members.nodes()?.iter().any(|row| row.node.member.replica == node && row.forgotten.is_some()) {
+        return Ok(encode(&node));
+    }
     match Box::pin(succession::promote(group, node, role)).await {
         Err(ChangeError::Running(old)) => Ok(encode(&old)),
         promoted => promoted.map(|()| Bytes::new()),
