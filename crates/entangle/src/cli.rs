@@ -2,7 +2,9 @@
 
 mod autopilot;
 mod backup;
+mod backup_schedule;
 mod bench;
+pub(crate) mod ca;
 mod check;
 mod cluster;
 mod disks;
@@ -14,6 +16,7 @@ mod groups;
 mod help;
 mod identity;
 mod import;
+pub(crate) mod kit;
 mod kms_keys;
 pub(crate) mod login;
 mod mesh;
@@ -40,6 +43,7 @@ pub(crate) use backup::{
     BackupArgs, BackupCommand, BackupListArgs, BucketRestoreArgs, DrillArgs, GroupRepositoryArgs, RepositoryArgs,
     RestoreArgs,
 };
+pub(crate) use backup_schedule::*;
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
 pub(crate) use cluster::{
@@ -176,6 +180,8 @@ pub(crate) enum Command {
     Login(login::LoginArgs),
     /// Forget a saved connection
     Logout(login::LogoutArgs),
+    /// Print the certificate and the fingerprint of the private CA for HTTPS
+    Ca(ca::CaArgs),
     /// Manage access keys
     #[command(subcommand)]
     Keys(KeysCommand),
@@ -196,9 +202,12 @@ pub(crate) enum Command {
     /// Back up a running node or cluster, or a stopped single node
     Backup(BackupCommand),
     /// Restore a backup into a new data directory, and verify it
-    Restore(RestoreArgs),
+    Restore(Box<RestoreArgs>),
     /// Test a backup: restore every group in isolation, read all data, and delete the copy
-    Drill(DrillArgs),
+    Drill(Box<DrillArgs>),
+    /// Write and check the recovery kit, which holds what a restore needs after the loss of every machine
+    #[command(subcommand)]
+    Kit(kit::KitCommand),
     /// Generate load and measure throughput and latency
     Bench(Box<BenchArgs>),
     /// Print a shell completion script

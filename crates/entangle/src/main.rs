@@ -8,6 +8,7 @@ mod cli;
 mod commands;
 mod console;
 mod exit;
+mod kit;
 mod logs;
 mod output;
 mod printable;

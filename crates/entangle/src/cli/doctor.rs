@@ -1,7 +1,5 @@
 //! The flags of `entangle doctor`.
 
-use std::path::PathBuf;
-
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
@@ -14,9 +12,6 @@ use super::RemoteArgs;
     could not be checked."
 )]
 pub(crate) struct DoctorArgs {
-    /// File with the output of the last `entangle drill --json`; a drill contacts no node, so the cluster has no record of it
-    #[arg(long, value_name = "FILE")]
-    pub(crate) drill_report: Option<PathBuf>,
     /// Checks to leave out, separated by commas
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     pub(crate) skip: Vec<Check>,
@@ -36,6 +31,7 @@ pub(crate) enum Check {
     Space,
     Backups,
     Drill,
+    Kit,
     Keys,
     Leases,
 }

@@ -8,10 +8,10 @@ use super::Cli;
 const SECTIONS: [(&str, &[&str]); 8] = [
     ("Servers", &["serve", "up", "gateway", "demo"]),
     ("Buckets and objects", &["bucket", "snapshot", "watch", "target", "erase"]),
-    ("Access", &["login", "logout", "keys", "roles", "kms"]),
+    ("Access", &["login", "logout", "ca", "keys", "roles", "kms"]),
     ("Cluster", &["status", "doctor", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
     ("Storage", &["disk", "vault", "scrub", "seal"]),
-    ("Backup and migration", &["backup", "restore", "drill", "import"]),
+    ("Backup and migration", &["backup", "restore", "drill", "kit", "import"]),
     ("Verification", &["receipt", "ledger", "witness"]),
     ("Tools", &["bench", "completions", "man", "version", "help"]),
 ];

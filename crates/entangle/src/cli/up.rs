@@ -28,6 +28,16 @@ pub(crate) struct UpArgs {
     /// Continue although other hosts do not respond, or the UDP port is closed
     #[arg(long)]
     pub(crate) skip_network_check: bool,
+    /// File with the credentials of the repository in `[backup]`, which the cluster then stores [default: for a new
+    /// repository, the provider's variables, such as AWS_ACCESS_KEY_ID]
+    #[arg(long, value_name = "FILE", conflicts_with = "token")]
+    pub(crate) store_credentials: Option<PathBuf>,
+    /// File with the backup key of a repository that has backups of this cluster already [default: generated]
+    #[arg(long, value_name = "FILE", conflicts_with = "token")]
+    pub(crate) key_file: Option<PathBuf>,
+    /// Give the cluster the schedule of `[backup]` although its present one was set elsewhere
+    #[arg(long, conflicts_with = "token")]
+    pub(crate) replace_schedule: bool,
     /// How long to wait for a node that runs in the background to become ready
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
     pub(crate) timeout: Duration,

@@ -5,9 +5,11 @@ mod autopilot;
 mod backup;
 mod backup_key;
 mod backup_record;
+pub(crate) mod backup_schedule;
 mod bench;
 mod bucket;
 mod bucket_show;
+mod ca;
 mod check;
 mod cluster;
 mod cluster_status;
@@ -30,6 +32,7 @@ mod import;
 mod jobs;
 mod join;
 mod keys;
+mod kit;
 mod kme;
 mod kms_keys;
 mod ledger;
@@ -62,6 +65,7 @@ mod serve;
 mod snapshot;
 mod space;
 mod status;
+mod status_backups;
 mod status_links;
 mod storage;
 mod targets;
@@ -94,7 +98,7 @@ pub(crate) async fn run(
     }
     match command {
         Command::Serve(args) => Box::pin(serve::run(&args, console, environment)).await,
-        Command::Up(args) => Box::pin(up::run(&args, console, environment)).await,
+        Command::Up(args) => Box::pin(up::run(&args, yes, console, environment)).await,
         Command::Gateway(args) => Box::pin(gateway::run(&args, console, environment)).await,
         Command::Demo(args) => Box::pin(demo::run(&args, console)).await,
         Command::Cluster(ClusterCommand::Init(args)) => cluster::run_init(&args, console, environment),
@@ -147,6 +151,7 @@ pub(crate) async fn run(
         Command::Erase(args) => erase::run(&args, console, environment).await,
         Command::Login(args) => Box::pin(login::run_login(&args, console, environment)).await,
         Command::Logout(args) => login::run_logout(&args, environment),
+        Command::Ca(args) => Box::pin(ca::run(&args, console, environment)).await,
         Command::Keys(command) => Box::pin(keys::run(&command, console, environment)).await,
         Command::Kms(command) => Box::pin(kms_keys::run(&command, console, environment)).await,
         Command::Roles(command) => Box::pin(roles::run(&command, console, environment)).await,
@@ -161,7 +166,11 @@ pub(crate) async fn run(
         Command::Import(args) => Box::pin(import::run(&args, console, environment)).await,
         Command::Backup(BackupCommand::Take(args)) => Box::pin(backup::run_backup(*args, console, environment)).await,
         Command::Backup(BackupCommand::List(args)) => Box::pin(restore::run_list(&args, console)).await,
-        Command::Restore(args) => Box::pin(restore::run(args, console, environment)).await,
+        Command::Backup(BackupCommand::Schedule(command)) => {
+            Box::pin(backup_schedule::run(*command, console, environment)).await
+        }
+        Command::Restore(args) => Box::pin(restore::run(*args, yes, console, environment)).await,
+        Command::Kit(command) => Box::pin(kit::run(&command, console, environment)).await,
         Command::Drill(args) => Box::pin(drill::run(&args, console, environment)).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,
         Command::Completions(args) => completions::run(&args),

@@ -11,18 +11,20 @@ use crate::cli::ServeArgs;
 use crate::console::{Console, Report, columns};
 use crate::exit::Failure;
 use crate::logs;
+use crate::remote::trust;
 use crate::settings::{Environment, Settings, minio, root_key};
 use crate::signals::Shutdown;
 
 pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let file = args.config.clone().or_else(|| environment.get("ENTANGLE_CONFIG").map(PathBuf::from));
     let settings = Settings::load(args.layer(), environment, file.as_deref())?;
-    Box::pin(run_node(settings, Some(console), environment)).await
+    Box::pin(run_node(settings, file.as_deref(), Some(console), environment)).await
 }
 
-/// Runs a node until it stops. With a `console`, prints how to reach it.
+/// Runs a node until it stops. Its `settings` come from `file`. With a `console`, prints how to reach it.
 pub(super) async fn run_node(
     mut settings: Settings,
+    file: Option<&Path>,
     console: Option<Console>,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
@@ -49,6 +51,7 @@ pub(super) async fn run_node(
     let has_region_conflict = resolve_region(&mut settings)?;
     let mut config = settings.server_config(given);
     config.mesh.requests_membership = requests_membership;
+    config.backup_worker = Some(super::backup_schedule::worker_command(file));
     let starting = Box::pin(Server::start(config));
     let (mut server, root_key) = tokio::select! {
         started = starting => started?,
@@ -233,7 +236,7 @@ fn greeting(
     let mut rows = vec![("S3", style.bold(endpoint))];
     if let Some(admin) = admin {
         rows.extend(console_url(settings, admin).map(|url| ("console", style.bold(&url))));
-        rows.push(("admin", url(settings.admin_tls.is_some(), "localhost", admin)));
+        rows.push(("admin", url(settings.has_admin_tls(), "localhost", admin)));
     }
     if let Some(website) = website {
         let scheme = if settings.website_tls.is_some() { "https" } else { "http" };
@@ -244,6 +247,8 @@ fn greeting(
         let reached = reached.filter(|reached| *reached != listen.to_string());
         rows.push(("mesh", listen.to_string() + &reached.map(|at| format!(", reached at {at}")).unwrap_or_default()));
     }
+    let fingerprint = settings.ca_file().and_then(|path| trust::fingerprint_of_file(&path));
+    rows.extend(fingerprint.map(|fingerprint| ("CA", fingerprint.to_string())));
     rows.push(("data", absolute(&settings.data).display().to_string()));
     rows.push(("keys", absolute(&settings.keys).display().to_string()));
     match root_key {
@@ -288,9 +293,11 @@ fn aws_lines(settings: &Settings, root_key: &RootKey, endpoint: &str) -> [String
         }
         RootKey::Ignored(..) | RootKey::Unknown => "export AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=…".to_owned(),
     };
+    let ca =
+        settings.ca_file().map(|path| format!(" AWS_CA_BUNDLE={}", quoted(&absolute(&path).display().to_string())));
     [
         identity,
-        format!("export AWS_ENDPOINT_URL={endpoint} AWS_REGION={}", settings.region),
+        format!("export AWS_ENDPOINT_URL={endpoint} AWS_REGION={}{}", settings.region, ca.unwrap_or_default()),
         "aws s3 mb s3://first-bucket".to_owned(),
     ]
 }
@@ -303,11 +310,11 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// The URL of the S3 port.
 pub(super) fn endpoint(settings: &Settings, listening: SocketAddr) -> String {
-    url(settings.tls.is_some(), settings.domains.first().map_or("localhost", String::as_str), listening)
+    url(settings.has_s3_tls(), settings.domains.first().map_or("localhost", String::as_str), listening)
 }
 
 fn console_url(settings: &Settings, admin: SocketAddr) -> Option<String> {
-    settings.console.then(|| url(settings.admin_tls.is_some(), "localhost", admin) + "/console")
+    settings.console.then(|| url(settings.has_admin_tls(), "localhost", admin) + "/console")
 }
 
 /// How a client on this machine reaches a port: an unspecified address is no destination, and a certificate is for a

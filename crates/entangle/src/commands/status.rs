@@ -11,6 +11,7 @@ use client::Parsed;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::status_backups::{self, BackupStatus};
 use super::{backup_key, health, member_health, operate, status_links};
 use crate::cli::{RemoteArgs, StatusArgs};
 use crate::console::{Console, Report, Style, bytes, columns, count, escaped};
@@ -28,9 +29,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let view = Box::new(View::parse(&document)?);
     let status = &view.status;
     let mut extras = Extras { endpoint: remote.client.endpoint().to_string(), ..Extras::default() };
-    if status.ready && cluster_health(status).is_some_and(|health| health.last_backup_ms.is_some()) {
+    if status.ready {
         let root = remote.for_group(types::GroupId::ROOT.0)?;
-        extras.backup_warning = Box::pin(backup_key::status_warning(&root)).await;
+        let has_backups = cluster_health(status).is_some_and(|health| health.last_backup_ms.is_some());
+        let key_warning = async { if has_backups { backup_key::status_warning(&root).await } else { None } };
+        (extras.backup_warning, extras.backups) =
+            futures::join!(Box::pin(key_warning), Box::pin(status_backups::read(&root, has_backups, environment)));
     }
     if !console.json {
         extras.seal = Box::pin(super::seal::describe_status(&remote, status.replica)).await;
@@ -49,6 +53,9 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     }
     if let Some(warning) = extras.backup_warning {
         report.json[backup_key::FIELD] = json!(warning);
+    }
+    if let Some(kit) = extras.backups.kit {
+        report.json["kit"] = kit;
     }
     Ok(report)
 }
@@ -116,6 +123,7 @@ struct Extras {
     seal: Option<String>,
     permit: Option<String>,
     backup_warning: Option<String>,
+    backups: BackupStatus,
 }
 
 /// `None` if nobody holds the maintenance permit.
@@ -172,9 +180,11 @@ fn rows(view: &View, extras: &Extras, verbose: bool, style: Style) -> Vec<(Strin
     }
     let permit = extras.permit.iter().map(|permit| ("maintenance".to_owned(), style.bad(permit)));
     let warnings = warnings(status).into_iter().chain(extras.backup_warning.as_deref().map(escaped));
+    let warnings = warnings.chain(extras.backups.warnings.iter().cloned());
     let warnings = warnings.map(|warning| ("warning".to_owned(), style.bad(&warning)));
     let after_problems = rows.iter().position(|(label, _)| label == "members").unwrap_or(rows.len());
     rows.splice(after_problems..after_problems, permit.chain(warnings));
+    rows.extend(extras.backups.row.clone().map(|row| ("backups".to_owned(), row)));
     rows.extend(super::space::rows(&view.spaces, status.groups.is_some(), style));
 
     let mut own: Vec<(&str, String)> = view.takeover.iter().map(describe_takeover).collect();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use api::backups::Schedule;
 use client::Endpoint;
 use md5::{Digest as _, Md5};
 use mesh::links::identity::check_name;
@@ -14,16 +15,18 @@ use toml::de::DeTable;
 use toml::{Table, Value};
 use types::limits::MEMBERS_MAX;
 
-use super::{Layer, Origin, Sourced, file, parse};
+use super::file::{self, Content};
+use super::{Layer, Origin, Sourced, backup_section, parse};
 use crate::exit::Failure;
 
 /// The table that makes a file a cluster file.
 pub(super) const MEMBERS: &str = "members";
 /// The keys of a cluster file that are not settings of a node.
-pub(super) const KEYS: [&str; 3] = [MEMBERS, "endpoint", "tls"];
+pub(super) const KEYS: [&str; 4] = [MEMBERS, "endpoint", "tls", "backup"];
 /// The same in the table of a member.
 pub(super) const ADDRESS: &str = "address";
 
+const PRIVATE_CA: &str = "private-ca";
 const DEFAULT_DATA: &str = "/var/lib/entangle/data";
 const S3_PORT: u16 = 9000;
 const ADMIN_PORT: u16 = 9600;
@@ -67,6 +70,8 @@ pub(crate) struct ClusterFile {
     pub(crate) endpoint: Option<Endpoint>,
     /// In the order of the file. At least one is a full member.
     pub(crate) members: Vec<Member>,
+    /// The table `[backup]`.
+    pub(crate) backup: Option<Schedule>,
     tls: Tls,
     /// The settings of all members.
     shared: Layer,
@@ -87,6 +92,8 @@ pub(crate) struct Member {
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Tls {
     Off,
+    /// The members issue them.
+    PrivateCa,
     /// The paths as they are written.
     Files {
         cert: String,
@@ -103,10 +110,21 @@ pub(crate) struct Digest {
 }
 
 impl ClusterFile {
+    /// Reads the text of a file that is, or will be, at `path`.
+    pub(crate) fn from_text(text: &str, path: &Path) -> Result<Self, Failure> {
+        match file::parse(text, path)? {
+            Content::Cluster(file) => Ok(*file),
+            Content::Node(_) => Err(Failure::usage(format!(
+                "{} is not a cluster file, because it has no table [members]; docs/cluster.md describes the file",
+                path.display()
+            ))),
+        }
+    }
+
     /// `table` is the parsed `text`.
     pub(super) fn parse(text: &str, mut table: Table, path: &Path) -> Result<Self, Failure> {
         let invalid = |reason: String| Failure::usage(format!("{}: {reason}", path.display()));
-        let [members, endpoint, tls] = KEYS.map(|key| table.remove(key));
+        let [members, endpoint, tls, backup] = KEYS.map(|key| table.remove(key));
         let shared = file::settings_of(&table, None, path)?;
         refuse_excluded(&shared).map_err(invalid)?;
         if let Some(key) = ["region", "role"].into_iter().find(|key| shared.contains_key(key)) {
@@ -123,7 +141,8 @@ impl ClusterFile {
         members.sort_by_key(|member| positions.get(&member.name).copied());
         check_members(&members).map_err(invalid)?;
         let endpoint = endpoint.as_ref().map(parse_endpoint).transpose().map_err(invalid)?;
-        Ok(Self { path: path.to_owned(), endpoint, members, tls: Tls::parse(tls).map_err(invalid)?, shared })
+        let backup = backup.map(|table| backup_section::parse(table, &members)).transpose().map_err(invalid)?;
+        Ok(Self { path: path.to_owned(), endpoint, members, backup, tls: Tls::parse(tls).map_err(invalid)?, shared })
     }
 
     pub(crate) fn member(&self, name: &str) -> Option<&Member> {
@@ -135,11 +154,11 @@ impl ClusterFile {
         self.members.iter().find(|member| member.role == MemberRole::Full).expect("`parse` requires a full member")
     }
 
-    /// The certificates that verify the members' ports; `None` for the system's.
+    /// The certificates that verify the members' ports, if the file names any.
     pub(crate) fn ca(&self) -> Option<PathBuf> {
         match &self.tls {
             Tls::Files { ca, .. } => ca.as_deref().map(|ca| self.resolve(ca)),
-            Tls::Off => None,
+            Tls::Off | Tls::PrivateCa => None,
         }
     }
 
@@ -147,9 +166,15 @@ impl ClusterFile {
         let mut members = Vec::new();
         let mut settings = vec![self.endpoint.as_ref().map(Endpoint::to_string).unwrap_or_default()];
         let lines = |layer: &Layer| layer.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>();
-        if let Tls::Files { cert, key, ca } = &self.tls {
-            settings.extend([cert.clone(), key.clone(), ca.clone().unwrap_or_default()]);
+        match &self.tls {
+            Tls::Off => {}
+            Tls::PrivateCa => settings.push(PRIVATE_CA.to_owned()),
+            Tls::Files { cert, key, ca } => {
+                settings.extend([cert.clone(), key.clone(), ca.clone().unwrap_or_default()])
+            }
         }
+        let backup = self.backup.iter().flat_map(backup_section::entries);
+        settings.extend(backup.filter_map(|(key, value)| Some(format!("backup.{key}={}", value?))));
         settings.extend(lines(&self.shared));
         for Member { name, region, address, role, settings: own } in &self.members {
             members.push(format!("{name} {region} {address} {}", role_name(*role)));
@@ -162,12 +187,20 @@ impl ClusterFile {
         Digest { members: hash(&members), settings: hash(&settings) }
     }
 
+    /// The settings of each member.
+    pub(crate) fn all_settings(&self) -> Vec<Layer> {
+        self.members.iter().map(|member| self.layer(Some(member))).collect()
+    }
+
     /// The settings of a member, or those that all share.
     pub(super) fn layer(&self, member: Option<&Member>) -> Layer {
         let mut layer = Layer::from([("data", DEFAULT_DATA.to_owned()), ("standalone", "false".to_owned())]);
         if let Tls::Files { cert, key, .. } = &self.tls {
             layer.extend([("s3.tls_cert", cert.clone()), ("s3.tls_key", key.clone())]);
             layer.extend([("admin.tls_cert", cert.clone()), ("admin.tls_key", key.clone())]);
+        }
+        if self.tls == Tls::PrivateCa {
+            layer.insert("private_ca.enabled", "true".to_owned());
         }
         layer.extend(self.domain().map(|domain| ("s3.domains", domain.to_owned())));
         if let Some(member) = member {
@@ -189,6 +222,12 @@ impl ClusterFile {
         }
         layer.extend(self.shared.clone());
         layer.extend(member.into_iter().flat_map(|member| member.settings.clone()));
+        // A load balancer that passes TLS through shows the members' certificates under the endpoint's name.
+        if let Some(endpoint) = self.endpoint.as_ref().filter(|_| self.tls == Tls::PrivateCa) {
+            let others = layer.remove("private_ca.names").filter(|names| !names.is_empty());
+            let names: Vec<String> = others.into_iter().chain([endpoint.host().to_owned()]).collect();
+            layer.insert("private_ca.names", names.join(","));
+        }
         for (key, text) in layer.iter_mut().filter(|(key, text)| PATHS.contains(key) && !text.is_empty()) {
             let paths = if *key == "disks" { text.split(',').map(str::trim).collect() } else { vec![text.as_str()] };
             let paths = paths.into_iter().filter(|path| !path.is_empty());
@@ -249,9 +288,11 @@ impl Member {
 
 impl Tls {
     fn parse(value: Option<Value>) -> Result<Self, String> {
-        const FORMS: &str = "write tls = { cert = \"FILE\", key = \"FILE\" } for HTTPS, or tls = \"off\"";
+        const FORMS: &str =
+            "write tls = \"private-ca\" or tls = { cert = \"FILE\", key = \"FILE\" } for HTTPS, or tls = \"off\"";
         let mut table = match value {
             Some(Value::String(word)) if word == "off" => return Ok(Self::Off),
+            Some(Value::String(word)) if word == PRIVATE_CA => return Ok(Self::PrivateCa),
             Some(Value::Table(table)) => table,
             Some(_) => return Err(format!("tls has an unknown value; {FORMS}")),
             None => return Err(format!("the key tls is missing; above [members], {FORMS}")),
@@ -378,7 +419,6 @@ fn is_host_name(host: &str) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::super::file::Content;
     use super::*;
 
     const FILE: &str = r#"
@@ -392,10 +432,7 @@ mod tests {
     "#;
 
     fn read(text: &str) -> Result<ClusterFile, Failure> {
-        match file::parse(text, Path::new("/etc/entangle/entangle.toml"))? {
-            Content::Cluster(file) => Ok(file),
-            Content::Node(layer) => panic!("{layer:?}"),
-        }
+        ClusterFile::from_text(text, Path::new("/etc/entangle/entangle.toml"))
     }
 
     #[test]
@@ -425,6 +462,17 @@ mod tests {
     }
 
     #[test]
+    fn the_private_ca_also_names_the_endpoint() {
+        let with = |tls: &str| read(&FILE.replace("tls =", &format!("{tls} #"))).unwrap();
+        let file = with("private_ca.names = [\"10.0.0.9\"]\ntls = \"private-ca\"");
+        let layer = file.layer(file.member("west"));
+        assert_eq!(layer["private_ca.enabled"], "true");
+        assert_eq!(layer["private_ca.names"], "10.0.0.9,s3.example.org");
+        assert_eq!(layer["admin.listen"], "0.0.0.0:9600");
+        assert_ne!(with("tls = \"private-ca\"").digest(), with("tls = \"off\"").digest());
+    }
+
+    #[test]
     fn the_digest_follows_the_content_and_not_the_layout() {
         let digest = |from: &str, to: &str| read(&FILE.replace(from, to)).unwrap().digest();
         let original = read(FILE).unwrap().digest();
@@ -449,7 +497,7 @@ mod tests {
             ("\"arbiter\"", "\"witness\"", "neither full nor arbiter"),
             ("west =", "West =", "cannot be a node's name"),
             ("[members]", "[member]", "there is no table [members]"),
-            ("[members]", "[backup]\nto = \"x\"\n[members]", "the key backup is unknown"),
+            ("[members]", "[backup]\nto = \"x\"\n[members]", "backup.to must be s3://"),
             ("[members]", "region = \"x\"\n[members]", "move the key region"),
             ("[members]", "join = \"hush\"\n[members]", "remove the key join"),
             ("https://s3", "https://user:hush@s3", "must not contain credentials"),

@@ -12,7 +12,7 @@ use crate::exit::Failure;
 #[derive(Debug)]
 pub(super) enum Content {
     Node(Layer),
-    Cluster(ClusterFile),
+    Cluster(Box<ClusterFile>),
 }
 
 /// Reads a file; refuses a key that nobody knows, by name.
@@ -41,9 +41,9 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Content, Failure> {
         Failure::usage(format!("{}, line {line}: {}; correct it", path.display(), error.message()))
     })?;
     if table.contains_key(cluster_file::MEMBERS) {
-        return ClusterFile::parse(text, table, path).map(Content::Cluster);
+        return ClusterFile::parse(text, table, path).map(|file| Content::Cluster(Box::new(file)));
     }
-    // The keys `endpoint` and `tls` would otherwise hide a misspelt `[members]`.
+    // The keys `endpoint`, `tls` and `backup` would otherwise hide a misspelt `[members]`.
     if let Some(key) = cluster_file::KEYS.into_iter().find(|key| table.contains_key(*key)) {
         return Err(Failure::usage(format!(
             "{}: the key {key} belongs in a cluster file, but there is no table [members]; add the table, or remove the key",

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use super::cluster_file::{self, ClusterFile, host_of, is_loopback};
+use super::file::{self, Content};
 use super::{Environment, Layers, address, parse};
 use crate::exit::Failure;
 
@@ -49,12 +50,14 @@ impl HostSettings {
         let listen = listen.filter(|listen| !listen.ip().is_unspecified() && listen.port() != 0);
         let domains = parse::domains(&layers.find("s3.domains"))?;
         let host = advertised.as_deref().map(host_of).or(domains.first().map(String::as_str));
-        let has_tls = layers.tls("s3.tls_cert", "s3.tls_key")?.is_some();
+        let has_files = layers.tls("s3.tls_cert", "s3.tls_key")?.is_some();
+        let uses_ca = !has_files && parse::boolean(&layers.find("private_ca.enabled"))?;
+        let ca = if uses_ca { Some(keys.join(frontend::CA_FILE)) } else { cluster.as_ref().and_then(ClusterFile::ca) };
         Ok(Some(Self {
             data,
             keys,
-            endpoint: local_url(has_tls, host, address(&layers.find("s3.listen"))?),
-            ca: cluster.as_ref().and_then(ClusterFile::ca),
+            endpoint: local_url(has_files || uses_ca, host, address(&layers.find("s3.listen"))?),
+            ca,
             name: layers.optional("name").map(|found| found.text),
             mesh: advertised.or(listen.map(|listen| listen.to_string())),
             is_in_cluster_file: cluster.is_some(),
@@ -69,6 +72,14 @@ pub(crate) fn keys_directory(environment: &Environment, default: &str) -> Result
         return Ok(keys.into());
     }
     Ok(HostSettings::read(environment, any_file(environment))?.map_or_else(|| default.into(), |host| host.keys))
+}
+
+/// This host's cluster file, if it has a valid one.
+pub(crate) fn cluster_file(environment: &Environment) -> Option<ClusterFile> {
+    match file::read(any_file(environment)?).ok()? {
+        Content::Cluster(file) => Some(*file),
+        Content::Node(_) => None,
+    }
 }
 
 /// The file in `ENTANGLE_CONFIG`, or else the service's file if this user can read it.

@@ -3,6 +3,7 @@
 //! One table, [`TABLE`], names every setting; the file, the environment and `docs/configuration.md` follow it, and what
 //! is not in it is refused by name.
 
+pub(crate) mod backup_section;
 mod buckets;
 pub(crate) mod cluster_file;
 mod environment;
@@ -13,6 +14,7 @@ mod links;
 mod memory;
 pub(crate) mod minio;
 mod parse;
+mod private_ca;
 pub(crate) mod root_key;
 mod server;
 mod sign_on;
@@ -99,6 +101,9 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("admin.oidc_secret_file", "admin-oidc-secret-file", "ENTANGLE_ADMIN_OIDC_SECRET_FILE", ""),
     setting("admin.oidc_scopes", "admin-oidc-scopes", "ENTANGLE_ADMIN_OIDC_SCOPES", "profile,email"),
     setting("admin.oidc_ca", "admin-oidc-ca", "ENTANGLE_ADMIN_OIDC_CA", ""),
+    setting("private_ca.enabled", "private-ca", "ENTANGLE_PRIVATE_CA", "false"),
+    setting("private_ca.names", "private-ca-name", "ENTANGLE_PRIVATE_CA_NAMES", ""),
+    setting("private_ca.fingerprint", "private-ca-fingerprint", "ENTANGLE_PRIVATE_CA_FINGERPRINT", ""),
     setting("website.listen", "website", "ENTANGLE_WEBSITE", ""),
     setting("website.domains", "website-domain", "ENTANGLE_WEBSITE_DOMAINS", ""),
     setting("website.tls_cert", "website-tls-cert", "ENTANGLE_WEBSITE_TLS_CERT", ""),
@@ -210,6 +215,8 @@ pub(crate) struct Settings {
     /// `None`: no admin port.
     pub(crate) admin: Option<SocketAddr>,
     pub(crate) admin_tls: Option<TlsFiles>,
+    /// For the S3 and admin ports, unless they have certificate files.
+    pub(crate) private_ca: Option<frontend::PrivateCaConfig>,
     pub(crate) console: bool,
     pub(crate) sign_on: Option<sign_on::Client>,
     /// `None`: no website port.
@@ -296,6 +303,7 @@ impl Settings {
             tls: layers.tls("s3.tls_cert", "s3.tls_key")?,
             admin: layers.admin()?,
             admin_tls: layers.tls("admin.tls_cert", "admin.tls_key")?,
+            private_ca: private_ca::read(&layers)?,
             console: parse::boolean(&layers.find("admin.console"))?,
             sign_on: sign_on::load(&layers)?,
             website: layers.optional("website.listen").map(|found| address(&found)).transpose()?,
@@ -336,6 +344,21 @@ impl Settings {
             keys,
             cluster_file,
         })
+    }
+
+    /// Whether the S3 port serves HTTPS.
+    pub(crate) fn has_s3_tls(&self) -> bool {
+        self.tls.is_some() || self.private_ca.is_some()
+    }
+
+    /// Whether the admin port serves HTTPS.
+    pub(crate) fn has_admin_tls(&self) -> bool {
+        self.admin_tls.is_some() || self.private_ca.is_some()
+    }
+
+    /// The file of the private CA, if the S3 port uses it. The node writes it before that port listens.
+    pub(crate) fn ca_file(&self) -> Option<PathBuf> {
+        (self.private_ca.is_some() && self.tls.is_none()).then(|| self.keys.join(frontend::CA_FILE))
     }
 }
 
@@ -388,7 +411,7 @@ impl<'a> Layers<'a> {
             None => (Layer::new(), None),
             Some(Content::Node(layer)) => (layer, None),
             Some(Content::Cluster(cluster)) => {
-                (cluster.layer(Some(this_member::find(&cluster, &flags, environment)?)), Some(cluster))
+                (cluster.layer(Some(this_member::find(&cluster, &flags, environment)?)), Some(*cluster))
             }
         };
         Ok((Self { flags, environment, file, path: path.unwrap_or(Path::new("")) }, cluster))
@@ -406,7 +429,7 @@ impl<'a> Layers<'a> {
             None => (Layer::new(), None),
             Some(Content::Node(layer)) => (layer, None),
             Some(Content::Cluster(cluster)) => {
-                (cluster.layer(this_member::find(&cluster, &flags, environment).ok()), Some(cluster))
+                (cluster.layer(this_member::find(&cluster, &flags, environment).ok()), Some(*cluster))
             }
         };
         Ok((Self { flags, environment, file, path: path.unwrap_or(Path::new("")) }, cluster))

@@ -23,6 +23,7 @@ impl Settings {
             mesh,
             root_key,
             buckets: self.buckets.clone(),
+            backup_worker: None,
         }
     }
 }
@@ -72,6 +73,8 @@ fn ports_config(settings: &Settings) -> PortsConfig {
     config.admin = settings.admin;
     config.tls = settings.tls.as_ref().map(TlsFiles::config);
     config.admin_tls = settings.admin_tls.as_ref().map(TlsFiles::config);
+    config.private_ca.clone_from(&settings.private_ca);
+    config.endpoint = settings.cluster_file.as_ref().and_then(|file| file.endpoint.as_ref()).map(ToString::to_string);
     config.console = settings.console;
     config.sign_on = settings.sign_on.as_ref().map(sign_on::Client::config);
     config.website = settings.website;

@@ -36,9 +36,13 @@ fn findings_end_when_their_cause_is_removed() {
     let first = run("doctor --json");
     let report = first.json();
     assert_eq!((first.code, &report["ok"], &report["result"]), (1, &json!(false), &json!("problem")), "{first:?}");
-    for (check, result) in
-        [("certificates", "problem"), ("backups", "problem"), ("keys", "warning"), ("drill", "unknown")]
-    {
+    for (check, result) in [
+        ("certificates", "problem"),
+        ("backups", "problem"),
+        ("keys", "warning"),
+        ("drill", "warning"),
+        ("kit", "warning"),
+    ] {
         assert_eq!(report["checks"][check], result, "{check}: {first:?}");
     }
     let [expired] = findings(&report, "certificates")[..] else { panic!("{first:?}") };
@@ -47,15 +51,11 @@ fn findings_end_when_their_cause_is_removed() {
     write_certificate((2200, 1, 1));
     fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
     run("backup --to repository --key-file backup.key").succeeded().unwrap();
-    // A new single node has one region, plain keys and no estimate of its growth.
-    let doctor = "doctor --skip regions,keys,space";
-    blocking(|| run(doctor).provided(|ended| ended.code == 5 && ended.out.contains(": 1 unknown, 6 ok")));
-    let drill = run("drill --from repository --key-file backup.key --json").succeeded().unwrap();
-    fs::write(place.path("drill.json"), drill.out).unwrap();
-    blocking(|| run(&format!("{doctor} --drill-report drill.json")).succeeded());
-
-    let other = run("doctor --drill-report backup.key");
-    assert!(other.code == 2 && other.sentence().contains("no report of a drill"), "{other:?}");
+    // A new single node has one region, plain keys and no kit, and its space is that of the test's machine.
+    let doctor = "doctor --skip regions,keys,space,kit";
+    blocking(|| run(doctor).provided(|ended| ended.code == 1 && ended.out.contains(": 1 with warnings, 6 ok")));
+    run("drill --from repository --key-file backup.key --report").succeeded().unwrap();
+    blocking(|| run(doctor).succeeded());
 }
 
 #[test]

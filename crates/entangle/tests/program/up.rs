@@ -178,6 +178,60 @@ fn an_interrupted_enrolment_is_finished_by_the_same_command() {
 }
 
 #[test]
+fn a_node_that_the_cluster_has_forgotten_exits() {
+    let hosts = Hosts::new(2, "\"off\"");
+    let _first = hosts.up(&["--name", "node-1", "--new"]);
+    hosts.run(&["up", "--step", "enrol", &hosts.token("node-1", 1)]).succeeded().unwrap();
+    blocking(|| hosts.on("node-1", &["cluster", "remove", "node-2"]).succeeded());
+    let ended = hosts.run(&["serve", "--name", "node-2"]);
+    assert!(ended.code == 0 && ended.out.contains("was removed from its cluster"), "{ended:?}");
+}
+
+#[test]
+fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
+    let hosts = Hosts::new(2, "\"private-ca\"");
+    let (repository, kit) = (hosts.place.path("repository"), hosts.place.path("entangle-kit.txt"));
+    let section = format!(
+        "[backup]\nto = \"{}\"\nshared_directory = true\nevery = \"1d\"\nkeep = 30\n\
+         drill = {{ every = \"7d\", on = \"node-2\" }}\n[members]",
+        repository.display()
+    );
+    hosts.edit("[members]", &section);
+    fs::write(&repository, "a file is in the way").unwrap();
+    hosts.assert_refused(&["--name", "node-1", "--new"], "no cluster was created, because the repository");
+    assert!(!hosts.place.path("node-1-keys").exists());
+    fs::remove_file(&repository).unwrap();
+
+    // As if the command had been killed after it created the cluster.
+    hosts.run(&["up", "--step", "enrol", "--name", "node-1", "--new"]).succeeded().unwrap();
+    let first = hosts.up(&["--name", "node-1", "--new"]);
+    assert_eq!((&first.document["backup"]["keep"], &first.document["backup_changed"]), (&json!(30), &json!(true)));
+    fs::rename(&kit, hosts.place.path("stored-kit")).unwrap();
+    let second = hosts.up(&[&hosts.token("node-1", 1)]);
+    assert_eq!(second.text("ca_fingerprint"), first.text("ca_fingerprint"));
+    assert!(second.document["warnings"] == json!([]) && !kit.exists(), "{}", second.document);
+    let doctor = ["doctor", "--skip", "health,addresses,regions,clocks,space,keys,leases"];
+    blocking(|| hosts.on("node-2", &doctor).succeeded());
+
+    hosts.edit("keep = 30", "keep = 60");
+    let changed = hosts.run(&["up", "--foreground", "--name", "node-1"]).succeeded().unwrap();
+    assert!(changed.out.contains("keep from 30 to 60"), "{changed:?}");
+    let outdated = |ended: &Ended| ended.out.contains("entangle kit write");
+    blocking(|| hosts.on("node-2", &["status"]).provided(outdated));
+    hosts.edit("keep = 60", "keep = 30");
+    let stale = blocking(|| Some(hosts.report("node-2")).filter(|report| report["backup"]["keep"] == 60).ok_or("30"));
+    assert!(stale["ok"] == false && stale["problems"].to_string().contains("its keep is 60, not 30"), "{stale}");
+    let replaced = hosts.run(&["--json", "up", "--foreground", "--name", "node-2", "--replace-schedule"]);
+    assert_eq!((replaced.code, &replaced.json()["backup"]["keep"]), (0, &json!(30)), "{replaced:?}");
+
+    for (node, name) in [(first, "node-1"), (second, "node-2")] {
+        node.kill();
+        hosts.wipe(name);
+    }
+    hosts.assert_refused(&["--name", "node-1", "--new"], "already holds backups");
+}
+
+#[test]
 fn a_running_cluster_adopts_the_file_without_a_restart() {
     let hosts = Hosts::new(2, "\"off\"");
     // A member's own settings file, from which the commands take its directories, name and address.
@@ -222,13 +276,14 @@ fn the_service_is_started_after_the_enrolment_and_its_failure_is_reported() {
     let (root, config) = (root.display(), config.display());
     let script = format!(
         "#!/bin/sh\necho \"${{0##*/}} $*\" >> {root}/calls\ncase $1 in\n\
-         show) echo 'LoadState=loaded\nUser=store\nEnvironmentFiles={root}/environment (ignore_errors=yes)\n\
+         show) echo 'LoadState=loaded\nUser=store\nProtectSystem=strict\nEnvironmentFiles={root}/environment (ignore_errors=yes)\n\
          ExecStart={{ path=entangle ; argv[]=entangle serve --config {config} ; pid=0 }}' ;;\n\
          is-active) test ! -e {root}/failed ;;\n\
+         -d) shift 7; /bin/mkdir -p \"$1\" ;;\n-D) /bin/cp \"$4\" {root}/drop-in ;;\n\
          --reuid) shift 5; exec \"$@\" ;;\nesac\n"
     );
     fs::write(hosts.place.path("script"), script).unwrap();
-    for program in ["bin/systemctl", "bin/setpriv"] {
+    for program in ["bin/systemctl", "bin/setpriv", "bin/install"] {
         // A file that this process has written may still be open in a child of another test, and could then not be run.
         let mut install = Command::new("install");
         assert!(
@@ -244,6 +299,12 @@ fn the_service_is_started_after_the_enrolment_and_its_failure_is_reported() {
 
     assert_eq!(hosts.run(&["up", "--name", "node-1"]).code, 2);
     assert!(calls().contains("setpriv --reuid store --regid store") && !calls().contains("enable"), "{}", calls());
+    for call in [format!("install -d -m 700 -o store -g store {root}/volume-keys\n"), "systemctl daemon-reload".into()]
+    {
+        assert!(calls().replace("//", "/").contains(&call.replace("//", "/")), "{}", calls());
+    }
+    let drop_in = fs::read_to_string(hosts.place.path("drop-in")).unwrap();
+    assert!(drop_in.contains("/volume\"\nReadWritePaths=\"-/") && drop_in.ends_with("/volume-keys\"\n"), "{drop_in}");
     fs::write(hosts.place.path("failed"), "").unwrap();
     let failed = hosts.run(&["up", "--name", "node-1", "--new"]);
     assert!(failed.code == 1 && failed.err.contains("journalctl -u entangle"), "{failed:?}");

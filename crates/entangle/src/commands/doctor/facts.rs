@@ -1,13 +1,14 @@
 //! What `doctor` has learned. A failed lookup is kept as an `Err` with its reason.
 
+use api::backups::Backups;
 use api::health::{BackupKey, ClusterHealth, RegionLoss};
 use api::host::Host;
 use api::mesh::Mesh;
 use api::seal::Seal;
 use api::status::{Clock, GroupSpace, Witness};
 use client::Endpoint;
-use serde::Deserialize;
 
+use crate::commands::kit::KitState;
 use crate::commands::serve::quoted;
 
 pub(super) struct Facts {
@@ -15,14 +16,16 @@ pub(super) struct Facts {
     pub(super) endpoint: Endpoint,
     /// When the endpoint's certificate expires, which may be that of a proxy; `None` without HTTPS.
     pub(super) endpoint_expires_s: Option<Result<u64, String>>,
-    pub(super) cluster: String,
     pub(super) health: Option<ClusterHealth>,
     pub(super) regions: Vec<RegionLoss>,
     pub(super) spaces: Vec<GroupSpace>,
     /// All groups, or the one in `--group`.
     pub(super) groups: Vec<Group>,
     pub(super) backup_key: Result<BackupKey, String>,
-    pub(super) drill: Option<Drill>,
+    /// The schedule, with the recorded runs and drills.
+    pub(super) backups: Result<Box<Backups>, String>,
+    /// `None` if `backups` is an error.
+    pub(super) kit: Option<KitState>,
 }
 
 pub(super) struct Group {
@@ -70,32 +73,6 @@ pub(super) struct MemberStatus {
     pub(super) is_quarantined: bool,
     pub(super) witnesses: Vec<Witness>,
     pub(super) seal: Result<Seal, String>,
-}
-
-/// The output of `entangle drill --json`.
-#[derive(Deserialize)]
-#[serde(untagged)]
-pub(super) enum Drill {
-    Ended {
-        passed: bool,
-        all_groups: bool,
-        backup: DrilledBackup,
-    },
-    /// It did not get as far as a restore.
-    Stopped {
-        error: DrillError,
-    },
-}
-
-#[derive(Deserialize)]
-pub(super) struct DrilledBackup {
-    pub(super) cluster: String,
-    pub(super) created_ms: u64,
-}
-
-#[derive(Deserialize)]
-pub(super) struct DrillError {
-    pub(super) message: String,
 }
 
 /// A member, with its group.

@@ -1,8 +1,8 @@
 //! Asks the cluster and each of its members for the facts.
 
-use std::path::Path;
 use std::time::Duration;
 
+use api::backups::Backups;
 use api::cluster::MemberRoles;
 use api::health::RegionLosses;
 use api::host::NodeHost;
@@ -15,9 +15,11 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use types::GroupId;
 
-use super::facts::{Drill, Facts, Group, Listing, Member, MemberStatus, Record};
+use super::facts::{Facts, Group, Listing, Member, MemberStatus, Record};
+use crate::commands::kit::KitState;
 use crate::exit::Failure;
-use crate::remote::{GroupName, Remote};
+use crate::remote::{GroupName, Remote, is_unknown_route};
+use crate::settings::cluster_file::ClusterFile;
 use crate::when;
 
 /// A member that takes longer is reported as not checked.
@@ -27,7 +29,7 @@ const GROUPS_AT_ONCE: usize = 8;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fails only if the endpoint gives no status or no list of groups. Later failures become part of the facts.
-pub(super) async fn facts(remote: &Remote, drill: Option<Drill>) -> anyhow::Result<Facts> {
+pub(super) async fn facts(remote: &Remote, file: Option<ClusterFile>) -> anyhow::Result<Facts> {
     let names = remote.groups().await?;
     // Any node reports the health of all groups, so this must not depend on the group in `--group`.
     let any = remote.without_group(TIMEOUT)?;
@@ -40,8 +42,9 @@ pub(super) async fn facts(remote: &Remote, drill: Option<Drill>) -> anyhow::Resu
     let has_groups = status.groups.is_some() || names.len() > 1;
     let groups = futures::stream::iter(names).map(|name| Box::pin(group(remote, name, has_groups)));
     let root = remote.for_group(GroupId::ROOT.0)?;
-    let (groups, backup_key, endpoint_expires_s) = futures::join!(
+    let (groups, backups, backup_key, endpoint_expires_s) = futures::join!(
         groups.buffered(GROUPS_AT_ONCE).collect::<Vec<_>>(),
+        Box::pin(backups(&root)),
         Box::pin(root.request(|api| api.backup_key())),
         Box::pin(certificate_expiry(&remote.connection().options)),
     );
@@ -49,24 +52,23 @@ pub(super) async fn facts(remote: &Remote, drill: Option<Drill>) -> anyhow::Resu
         now_ms: when::now_ms(),
         endpoint: remote.client.endpoint().clone(),
         endpoint_expires_s,
-        cluster: status.cluster,
         health: status.health.and_then(|health| health.cluster),
         regions,
         spaces,
         groups,
         backup_key: backup_key.map(Parsed::into_inner).map_err(|failure| failure.sentence),
-        drill,
+        kit: backups.as_ref().ok().map(|backups| KitState::of(backups, file.as_ref())),
+        backups,
     })
 }
 
-/// Reads the file in `--drill-report`.
-pub(super) fn drill(path: &Path) -> Result<Drill, Failure> {
-    let refused = |reason: &dyn std::fmt::Display| {
-        let path = path.display();
-        Failure::usage(format!("--drill-report: {path}: {reason}; save the output of `entangle drill --json` in it"))
-    };
-    let text = files::read_text(path).map_err(|error| refused(&error))?;
-    serde_json::from_str(&text).map_err(|_| refused(&"it holds no report of a drill"))
+/// A release without the route has no schedule, and no record of a drill.
+async fn backups(root: &Remote) -> Result<Box<Backups>, String> {
+    match root.client.api().backup_schedule().await {
+        Ok(backups) => Ok(Box::new(backups.into_inner())),
+        Err(error) if is_unknown_route(&error) => Ok(Box::default()),
+        Err(error) => Err(root.failure(&error).sentence),
+    }
 }
 
 async fn group(remote: &Remote, GroupName { id, name }: GroupName, has_groups: bool) -> Group {

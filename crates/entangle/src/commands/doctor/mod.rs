@@ -8,6 +8,7 @@ mod report;
 
 use clap::ValueEnum as _;
 
+use super::status_backups;
 use crate::cli::doctor::{Check, DoctorArgs};
 use crate::console::{Console, Report};
 use crate::exit::Failure;
@@ -20,8 +21,7 @@ pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Envir
     if chosen.is_empty() {
         return Err(Failure::usage("--skip names every check; leave one out").into());
     }
-    let drill = args.drill_report.as_deref().map(gather::drill).transpose()?;
     let remote = Remote::open_for(&args.remote, environment, gather::TIMEOUT)?;
-    let facts = Box::pin(gather::facts(&remote, drill)).await?;
+    let facts = Box::pin(gather::facts(&remote, status_backups::own_file(&remote, environment))).await?;
     Ok(report::of(&facts, &chosen, checks::run(&facts, &chosen), console.style))
 }

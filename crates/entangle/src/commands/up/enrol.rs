@@ -9,10 +9,12 @@ use mesh::links::{Refusal, RefusalKind};
 use server::cluster::{self, Bootstrap, ClusterError};
 use types::ReplicaId;
 
+use super::backups;
 use super::checks::{self, Peer};
 use super::host::Host;
 use super::invitation::{ADVICE, Invitation};
 use super::network::{self, Call, Contact, OwnPort};
+use super::secrets::Secrets;
 use crate::cli::up::UpArgs;
 use crate::commands::join::refused;
 use crate::console::Console;
@@ -27,7 +29,7 @@ const CLUSTER_KEY: &str = "cluster.key";
 pub(super) async fn run(
     host: &Host,
     invitation: Option<&Invitation>,
-    args: &UpArgs,
+    (args, secrets): (&UpArgs, &Secrets),
     console: Console,
 ) -> Result<(), Failure> {
     let (enrolment, is_running) = (Enrolment { host, args, console }, host.is_running()?);
@@ -48,7 +50,7 @@ pub(super) async fn run(
     match invitation {
         Some(_) if args.new => Err(Failure::usage("--new and ENTANGLE_JOIN exclude each other; give one of them")),
         Some(invitation) => enrolment.join(invitation).await,
-        None => enrolment.create().await,
+        None => Box::pin(enrolment.create(secrets)).await,
     }
 }
 
@@ -98,7 +100,7 @@ impl Enrolment<'_> {
         self.finish(&self.bind(own.clone()).await?, &own).await
     }
 
-    async fn create(&self) -> Result<(), Failure> {
+    async fn create(&self, secrets: &Secrets) -> Result<(), Failure> {
         let Host { file, member, settings } = self.host;
         let (name, first) = (&member.name, &file.first_member().name);
         if name != first {
@@ -131,6 +133,7 @@ impl Enrolment<'_> {
             self.console
                 .remark(&format!("{address} is not an address of this host; it must be forwarded here, as by NAT"));
         }
+        backups::check_repository(self.host, secrets).await?;
         // The hosts of a stopped cluster look exactly like hosts that have never run a node.
         let question = "No other member is running. Create a new cluster? Say no if this cluster has ever existed.";
         if !self.args.new && !self.console.confirm(question) {

@@ -2,27 +2,32 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use mesh::links::identity::CertifiedNode;
 use server::cluster::ClusterError;
 
 use crate::exit::Failure;
+use crate::settings::backup_section::directories;
 use crate::settings::cluster_file::{ClusterFile, Member};
 use crate::settings::{Environment, Layer, Settings};
 
 /// They would give the node another place in the cluster than the file does.
 const OVERRIDES: [&str; 4] = ["ENTANGLE_REGION", "ENTANGLE_ROLE", "ENTANGLE_MESH_ADVERTISE", "ENTANGLE_BOOTSTRAP"];
 
-pub(super) struct Host {
-    pub(super) file: ClusterFile,
-    pub(super) member: Member,
+pub(in crate::commands) struct Host {
+    pub(in crate::commands) file: ClusterFile,
+    pub(in crate::commands) member: Member,
     /// Without a join token.
-    pub(super) settings: Settings,
+    pub(in crate::commands) settings: Settings,
 }
 
 impl Host {
-    pub(super) fn load(path: &Path, name: Option<String>, environment: &Environment) -> Result<Self, Failure> {
+    pub(in crate::commands) fn load(
+        path: &Path,
+        name: Option<String>,
+        environment: &Environment,
+    ) -> Result<Self, Failure> {
         let flags: Layer = name.into_iter().map(|name| ("name", name)).collect();
         let settings = Settings { join: None, ..Settings::load(flags, environment, Some(path))? };
         let file = settings.cluster_file.clone();
@@ -52,14 +57,30 @@ impl Host {
         others.map(|other| (other.name.clone(), other.address.clone())).collect()
     }
 
+    /// The directories that only this host's node writes to.
+    pub(super) fn own_directories(&self) -> Vec<PathBuf> {
+        let Settings { data, keys, disks, .. } = &self.settings;
+        let backup = self.file.backup.as_ref();
+        let drill = backup.and_then(|backup| backup.drill.as_ref()).filter(|drill| drill.on == self.member.name);
+        let scratch = drill.and_then(|drill| drill.scratch.as_deref());
+        let repositories = backup.filter(|backup| !backup.shared_directory).into_iter().flat_map(directories);
+        [data, keys].into_iter().chain(disks).cloned().chain(repositories.chain(scratch).map(PathBuf::from)).collect()
+    }
+
+    /// The directories that all members write to.
+    pub(super) fn shared_directories(&self) -> Vec<PathBuf> {
+        let backup = self.file.backup.iter().filter(|backup| backup.shared_directory);
+        backup.flat_map(directories).map(PathBuf::from).collect()
+    }
+
     /// Whether a process has the data directory open.
-    pub(super) fn is_running(&self) -> Result<bool, Failure> {
+    pub(in crate::commands) fn is_running(&self) -> Result<bool, Failure> {
         let data = &self.settings.data;
         crate::commands::serve::is_in_use(data).map_err(|error| unreadable(data, &error))
     }
 
     /// Whether the data directory holds a store.
-    pub(super) fn has_data(&self) -> Result<bool, Failure> {
+    pub(in crate::commands) fn has_data(&self) -> Result<bool, Failure> {
         exists(&self.settings.data.join("cluster"))
     }
 
@@ -73,7 +94,7 @@ impl Host {
     }
 
     /// Files that root creates among those of another user would stop that user's node.
-    pub(super) fn expect_own_directories(&self) -> Result<(), Failure> {
+    pub(in crate::commands) fn expect_own_directories(&self) -> Result<(), Failure> {
         let is_foreign = |directory: &&Path| directory.metadata().is_ok_and(|found| found.uid() != 0);
         let foreign = [self.settings.keys.as_path(), self.settings.data.as_path()].into_iter().find(is_foreign);
         match foreign.filter(|_| rustix::process::geteuid().is_root()) {

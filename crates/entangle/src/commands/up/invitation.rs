@@ -42,7 +42,7 @@ impl Invitation {
             Some((_, theirs)) if theirs.members != own.members => {
                 "the names, order, regions, addresses or roles of the members"
             }
-            Some((_, theirs)) if theirs.settings != own.settings => "the endpoint, tls or other settings",
+            Some((_, theirs)) if theirs.settings != own.settings => "the endpoint, tls, [backup] or other settings",
             _ => return Ok(()),
         };
         Err(Failure::usage(format!(

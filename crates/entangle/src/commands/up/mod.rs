@@ -1,15 +1,18 @@
 //! `entangle up`: makes this host the member that the cluster file describes.
 //!
-//! The command [enrols](enrol) the host, starts its node, and [reports](report) when the node is ready. Each step finds
-//! out from the node's directories what is left to do, so the command can be repeated after any interruption.
+//! The command [enrols](enrol) the host, starts its node, schedules the [backups], and [reports](report). Each step finds
+//! out from the node's directories or from the cluster what is left to do, so the command can be repeated after any interruption.
 
+mod backups;
 mod checks;
 mod enrol;
-mod host;
+pub(super) mod host;
 mod invitation;
-mod network;
+pub(super) mod network;
 mod report;
-mod service;
+mod sandbox;
+mod secrets;
+pub(super) mod service;
 
 use std::path::Path;
 
@@ -18,6 +21,7 @@ use serde_json::Value;
 use self::host::Host;
 use self::invitation::Invitation;
 use self::report::Waiting;
+use self::secrets::Secrets;
 use self::service::Service;
 use super::serve;
 use crate::cli::up::{UpArgs, UpStep};
@@ -26,7 +30,12 @@ use crate::exit::Failure;
 use crate::settings::Environment;
 use crate::settings::host::SYSTEM_FILE;
 
-pub(super) async fn run(args: &UpArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+pub(super) async fn run(
+    args: &UpArgs,
+    yes: bool,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
     let path = args.config.clone().unwrap_or_else(|| environment.get("ENTANGLE_CONFIG").unwrap_or(SYSTEM_FILE).into());
     expect_readable(&path)?;
     let invitation = Invitation::given(args.token.as_deref(), environment)?;
@@ -35,11 +44,14 @@ pub(super) async fn run(args: &UpArgs, console: Console, environment: &Environme
         && !args.foreground
         && let Some(service) = Service::find(&path)?
     {
-        return Ok(service.up(args, (name.as_deref(), invitation.as_ref()), console, environment).await?);
+        return Ok(
+            Box::pin(service.up((args, yes), (name.as_deref(), invitation.as_ref()), console, environment)).await?
+        );
     }
     let host = Host::load(&path, name, environment)?;
+    let secrets = Secrets::given(args, host.file.backup.as_ref(), environment)?;
     if args.step != Some(UpStep::Report) {
-        Box::pin(enrol::run(&host, invitation.as_ref(), args, console)).await?;
+        Box::pin(enrol::run(&host, invitation.as_ref(), (args, &secrets), console)).await?;
     }
     if args.step == Some(UpStep::Enrol) {
         return Ok(Report::done(Value::Null, ""));
@@ -47,12 +59,14 @@ pub(super) async fn run(args: &UpArgs, console: Console, environment: &Environme
     let command = command_for_others(args, &path);
     // The host that has printed this one's line has printed those of the others too, and spare tokens stay valid.
     let may_invite = invitation.is_none();
+    let backups =
+        &backups::Request { secrets, may_change: may_invite, replaces: args.replace_schedule, is_confirmed: yes };
     if args.step == Some(UpStep::Report) || host.is_running()? {
-        let waiting = Waiting { limit: Some(args.timeout), command: &command, may_invite };
+        let waiting = Waiting { limit: Some(args.timeout), command: &command, may_invite, backups };
         return Ok(Box::pin(report::when_ready(&host, waiting, console, environment)).await?);
     }
     // Without a terminal, the output of a running node is a log, where no token belongs.
-    let waiting = Waiting { limit: None, command: &command, may_invite: may_invite && console.terminal };
+    let waiting = Waiting { limit: None, command: &command, may_invite: may_invite && console.terminal, backups };
     let reporting = async {
         // The cluster needs this member even if the report fails.
         match Box::pin(report::when_ready(&host, waiting, console, environment)).await {
@@ -63,7 +77,7 @@ pub(super) async fn run(args: &UpArgs, console: Console, environment: &Environme
         std::future::pending().await
     };
     tokio::select! {
-        stopped = Box::pin(serve::run_node(host.settings.clone(), None, environment)) => stopped,
+        stopped = Box::pin(serve::run_node(host.settings.clone(), Some(path.as_path()), None, environment)) => stopped,
         never = reporting => never,
     }
 }

@@ -23,7 +23,7 @@ const DATAGRAM_LEN_MAX: usize = 2048;
 
 /// What is at a mesh address, with the clearest sign of a node first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Contact {
+pub(in crate::commands) enum Contact {
     /// A node responds over UDP.
     Running(SocketAddr),
     /// A node responds over TCP only.
@@ -95,14 +95,14 @@ impl OwnPort {
 }
 
 /// The IP addresses of `host:port`, at least one; or why there are none.
-pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
+pub(in crate::commands) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
     let found = timeout(LOOKUP_TIMEOUT, lookup_host(address)).await.ok().and_then(Result::ok);
     let found: Vec<SocketAddr> = found.into_iter().flatten().take(ADDRESSES_MAX).collect();
     if found.is_empty() { Err("its name does not resolve".to_owned()) } else { Ok(found) }
 }
 
 /// Probes every IP address of `host:port`. A running node is reported at one in the family of `own`, if possible.
-pub(super) async fn contact(address: &str, own: &[SocketAddr]) -> Contact {
+pub(in crate::commands) async fn contact(address: &str, own: &[SocketAddr]) -> Contact {
     let addresses = match resolve(address).await {
         Ok(addresses) => addresses,
         Err(reason) => return Contact::Unknown(reason),

@@ -11,11 +11,15 @@ use node::MemberRole;
 use serde_json::{Value, json};
 use server::{cluster, credentials};
 
+use super::backups::{self, Outcome};
 use super::host::Host;
 use super::invitation::Invitation;
-use crate::commands::serve::absolute;
-use crate::console::{Align, Console, Report, columns, escaped, table};
+use crate::commands::kit::Written;
+use crate::commands::serve::{absolute, quoted};
+use crate::console::{Align, Console, Report, Style, columns, escaped, table, wrap};
 use crate::exit::{Exit, Failure};
+use crate::remote::{Remote, trust};
+use crate::settings::backup_section::summary;
 use crate::settings::cluster_file::{Member, host_of, role_name};
 use crate::settings::host::local_url;
 use crate::settings::{Environment, root_key};
@@ -27,6 +31,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A new member gets the first access key a moment after it is ready.
 const KEY_WAIT: Duration = Duration::from_secs(30);
 const REASON_LEN_MAX: usize = 4096;
+const WIDTH: usize = 100;
 
 #[derive(Clone, Copy)]
 pub(super) struct Waiting<'a> {
@@ -36,6 +41,7 @@ pub(super) struct Waiting<'a> {
     pub(super) command: &'a str,
     /// Whether the output may hold tokens.
     pub(super) may_invite: bool,
+    pub(super) backups: &'a backups::Request,
 }
 
 /// What the cluster says about a member of the file.
@@ -63,7 +69,12 @@ pub(super) async fn when_ready(
     let mut remarked = began;
     loop {
         let reason = match Box::pin(ask(host, given_key.clone())).await? {
-            Ok(members) => return describe(host, &members, waiting, console).await,
+            Ok((members, key)) => {
+                let options = options(host, &s3_url(host), Some(key))?;
+                let remote = Remote::with_options(options, "this host".to_owned())?;
+                let backups = Box::pin(backups::apply(host, &remote, waiting.backups, console)).await;
+                return Box::pin(describe(host, (&members, &backups), waiting, console)).await;
+            }
             Err(Delay::NotReady(reason)) => reason,
             Err(Delay::NoKey(reason)) if without_key_since.get_or_insert_with(Instant::now).elapsed() >= KEY_WAIT => {
                 return Err(Failure::failed(format!(
@@ -85,12 +96,28 @@ pub(super) async fn when_ready(
     }
 }
 
-/// The members, once this host's node is a ready one.
-async fn ask(host: &Host, given_key: Option<Credentials>) -> Result<Result<MemberRoles, Delay>, Failure> {
+/// The members and an access key that works, once this host's node is a ready member.
+async fn ask(
+    host: &Host,
+    given_key: Option<Credentials>,
+) -> Result<Result<(MemberRoles, Credentials), Delay>, Failure> {
+    if host.settings.ca_file().is_some_and(|path| !path.exists()) {
+        let reason =
+            "its node has not started with the private CA yet; a node that ran before this file needs a restart";
+        return Ok(Err(Delay::NotReady(reason.to_owned())));
+    }
     let url = s3_url(host);
     match connect(host, &url, None)?.send_ok(Request::new(Method::GET, "/minio/health/ready")).await {
         Ok(_) => {}
         Err(Error::Refused(_)) => return Ok(Err(Delay::NotReady(unready_reason(host).await))),
+        Err(Error::Tls { source, .. })
+            if source.kind() == std::io::ErrorKind::InvalidData && host.settings.ca_file().is_some() =>
+        {
+            return Err(Failure::failed(format!(
+                "the node runs, but {url} has no certificate from the private CA ({source}); if you have changed `tls` or \
+                 the address in the cluster file, restart this member"
+            )));
+        }
         Err(Error::Tls { source, .. }) if source.kind() == std::io::ErrorKind::InvalidData => {
             return Err(Failure::failed(format!(
                 "the node runs, but there is no secure connection to {url} ({source}); its certificate must be valid for that \
@@ -112,21 +139,25 @@ async fn ask(host: &Host, given_key: Option<Credentials>) -> Result<Result<Membe
     };
     let is_listed =
         |members: &MemberRoles, replica: &u32| members.listed.nodes.iter().any(|node| node.replica == *replica);
-    Ok(match connect(host, &url, Some(key))?.api().current_member_roles().await.map(client::Parsed::into_inner) {
-        Ok(members) if members.listed.members.iter().all(|replica| is_listed(&members, replica)) => Ok(members),
-        Ok(_) => Err(Delay::NotReady("the cluster does not list all its members yet".to_owned())),
-        Err(Error::Refused(refused)) if matches!(refused.status, 401 | 403) => {
-            Err(Delay::NoKey(format!("the node refuses the access key ({})", refused.code)))
-        }
-        Err(error) => Err(Delay::NotReady(error.to_string())),
-    })
+    Ok(
+        match connect(host, &url, Some(key.clone()))?.api().current_member_roles().await.map(client::Parsed::into_inner)
+        {
+            Ok(members) if members.listed.members.iter().all(|replica| is_listed(&members, replica)) => {
+                Ok((members, key))
+            }
+            Ok(_) => Err(Delay::NotReady("the cluster does not list all its members yet".to_owned())),
+            Err(Error::Refused(refused)) if matches!(refused.status, 401 | 403) => {
+                Err(Delay::NoKey(format!("the node refuses the access key ({})", refused.code)))
+            }
+            Err(error) => Err(Delay::NotReady(error.to_string())),
+        },
+    )
 }
 
 /// Only the admin port says why.
 async fn unready_reason(host: &Host) -> String {
     let reason = async {
-        let url =
-            local_url(host.settings.admin_tls.is_some(), Some(host_of(&host.member.address)), host.settings.admin?);
+        let url = local_url(host.settings.has_admin_tls(), Some(host_of(&host.member.address)), host.settings.admin?);
         let response = connect(host, &url, None).ok()?.send(Request::new(Method::GET, "/readyz")).await.ok()?;
         Some(String::from_utf8_lossy(&response.bytes(REASON_LEN_MAX).await.ok()?).trim().to_owned())
     };
@@ -134,13 +165,18 @@ async fn unready_reason(host: &Host) -> String {
 }
 
 fn s3_url(host: &Host) -> String {
-    local_url(host.settings.tls.is_some(), Some(host_of(&host.member.address)), host.settings.s3)
+    local_url(host.settings.has_s3_tls(), Some(host_of(&host.member.address)), host.settings.s3)
+}
+
+fn options(host: &Host, url: &str, credentials: Option<Credentials>) -> Result<Options, Failure> {
+    let endpoint =
+        url.parse().map_err(|error| Failure::usage(format!("{error}; set a fixed port in the cluster file")))?;
+    let ca = host.settings.ca_file().or_else(|| host.file.ca());
+    Ok(Options { credentials, ca, timeout: REQUEST_TIMEOUT, ..Options::new(endpoint) })
 }
 
 fn connect(host: &Host, url: &str, credentials: Option<Credentials>) -> Result<Client, Failure> {
-    let endpoint =
-        url.parse().map_err(|error| Failure::usage(format!("{error}; set a fixed port in the cluster file")))?;
-    Client::new(Options { credentials, ca: host.file.ca(), timeout: REQUEST_TIMEOUT, ..Options::new(endpoint) })
+    Client::new(options(host, url, credentials)?)
         .map_err(|error| Failure::failed(format!("{error}; name the certificate's CA in `tls.ca` of the cluster file")))
 }
 
@@ -159,8 +195,8 @@ async fn unlock(host: &Host) -> Result<(), Failure> {
 
 async fn describe(
     host: &Host,
-    members: &MemberRoles,
-    Waiting { command, may_invite, .. }: Waiting<'_>,
+    (members, backups): (&MemberRoles, &Outcome),
+    waiting: Waiting<'_>,
     console: Console,
 ) -> Result<Report, Failure> {
     let (style, keys) = (console.style, &host.settings.keys);
@@ -176,10 +212,76 @@ async fn describe(
             .for_each(|node| node.mesh.clone_from(&address));
     }
     let differences = differences(&host.file.members, &members);
+    let Listing { rows, entries, next } = list(host, &members, waiting, console).await?;
+    let endpoint = host.file.endpoint.as_ref().map_or_else(|| s3_url(host), ToString::to_string);
+    let credentials = Some(credentials::path_in(keys)).filter(|path| path.exists());
+    let credentials = credentials.map(|path| absolute(&path).display().to_string());
+    let fingerprint =
+        host.settings.ca_file().and_then(|path| trust::fingerprint_of_file(&path)).map(|found| found.to_string());
+    let mut facts = vec![("endpoint", endpoint.clone())];
+    facts.extend(credentials.clone().map(|path| ("credentials", path)));
+    facts.extend(backups.schedule.as_ref().map(|schedule| ("backups", escaped(&summary(schedule)))));
+    let mut text = format!(
+        "{}\n\n{}\n{}",
+        style.bold(&format!("{} is ready.", host.member.name)),
+        columns(style, &facts),
+        table(style, Align::Left, ["name", "region", "address", "state"], rows)
+    );
+    if let Some(fingerprint) = fingerprint.as_ref().filter(|_| waiting.backups.may_change) {
+        text += &format!(
+            "\nClients must trust the cluster's CA. `entangle ca` prints it here, and another machine pins it with:\n\n  \
+             entangle login {} --fingerprint {fingerprint}\n",
+            quoted(&endpoint)
+        );
+    }
+    text += &describe_backups(backups, style);
+    if !differences.is_empty() {
+        text += &format!("\n{}\n\n", style.bad(&format!("The cluster differs from {}:", host.file.path.display())));
+        text.extend(differences.iter().map(|difference| format!("  {}\n", escaped(difference))));
+    }
+    let exit = if differences.is_empty() && backups.problems.is_empty() { Exit::Done } else { Exit::Failed };
+    let json = json!({
+        "name": host.member.name,
+        "endpoint": endpoint,
+        "credentials_file": credentials,
+        "ca_fingerprint": fingerprint,
+        "members": entries,
+        "differences": differences,
+        "backup": backups.schedule,
+        "backup_changed": backups.change.is_some(),
+        "kit": backups.kit.as_ref().map(Written::json),
+        "problems": backups.problems,
+        "warnings": backups.warnings,
+    });
+    Ok(Report { exit, json, text: text + &next })
+}
+
+fn describe_backups(backups: &Outcome, style: Style) -> String {
+    let paragraph = |text: &String| wrap(&escaped(text), WIDTH, "");
+    let mut text: String = backups.change.iter().map(|change| format!("\n{}\n", paragraph(change))).collect();
+    text.extend(backups.kit.iter().map(|kit| format!("\n{}", kit.text())));
+    let faults = backups.problems.iter().chain(&backups.warnings);
+    text.extend(faults.map(|fault| format!("\n{}\n", style.bad(&paragraph(fault)))));
+    text
+}
+
+/// The members of the file for the text and for JSON, and what to do on the other hosts.
+struct Listing {
+    rows: Vec<[String; 4]>,
+    entries: Vec<Value>,
+    next: String,
+}
+
+async fn list(
+    host: &Host,
+    members: &MemberRoles,
+    Waiting { command, may_invite, .. }: Waiting<'_>,
+    console: Console,
+) -> Result<Listing, Failure> {
     let (mut rows, mut entries, mut next) = (Vec::new(), Vec::new(), String::new());
     for member in &host.file.members {
         let Member { name, region, address, role, .. } = member;
-        let state = state_of(member, &members);
+        let state = state_of(member, members);
         let (word, shown) = match state {
             State::Member if *role == MemberRole::Arbiter => ("member", "arbiter"),
             State::Member => ("member", "member"),
@@ -201,35 +303,12 @@ async fn describe(
     }
     if !next.is_empty() {
         next += "\nEach line admits one host within an hour. Keep every unused line secret until then.\n";
-    } else if host.file.members.iter().any(|member| state_of(member, &members) != State::Member) {
+    } else if host.file.members.iter().any(|member| state_of(member, members) != State::Member) {
         next += &format!("\nTo print the lines for the other hosts, run `{command}` here, at a terminal.\n");
     } else {
         next += "\nAll members have joined. `entangle status` shows the cluster's health.\n";
     }
-    let endpoint = host.file.endpoint.as_ref().map_or_else(|| s3_url(host), ToString::to_string);
-    let credentials = Some(credentials::path_in(keys)).filter(|path| path.exists());
-    let credentials = credentials.map(|path| absolute(&path).display().to_string());
-    let mut facts = vec![("endpoint", endpoint.clone())];
-    facts.extend(credentials.clone().map(|path| ("credentials", path)));
-    let mut text = format!(
-        "{}\n\n{}\n{}",
-        style.bold(&format!("{} is ready.", host.member.name)),
-        columns(style, &facts),
-        table(style, Align::Left, ["name", "region", "address", "state"], rows)
-    );
-    if !differences.is_empty() {
-        text += &format!("\n{}\n\n", style.bad(&format!("The cluster differs from {}:", host.file.path.display())));
-        text.extend(differences.iter().map(|difference| format!("  {}\n", escaped(difference))));
-    }
-    let exit = if differences.is_empty() { Exit::Done } else { Exit::Failed };
-    let json = json!({
-        "name": host.member.name,
-        "endpoint": endpoint,
-        "credentials_file": credentials,
-        "members": entries,
-        "differences": differences,
-    });
-    Ok(Report { exit, json, text: text + &next })
+    Ok(Listing { rows, entries, next })
 }
 
 async fn invite(host: &Host, member: &str) -> Result<Invitation, Failure> {

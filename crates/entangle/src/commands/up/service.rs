@@ -2,21 +2,26 @@
 //! use the directories and the key service that the node will use.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
 
+use super::host::Host;
 use super::invitation::Invitation;
+use super::sandbox::{DROP_IN, Sandbox};
+use super::secrets::{self, Secrets};
 use crate::cli::up::UpArgs;
 use crate::console::{Console, Report};
 use crate::exit::{Exit, Failure};
 use crate::settings::Environment;
 
 const UNIT: &str = "entangle.service";
-const PROPERTIES: &str = "--property=LoadState,ExecStart,User,Group,StateDirectory,Environment,EnvironmentFiles";
+const PROPERTIES: &str = "--property=LoadState,ExecStart,User,Group,StateDirectory,Environment,EnvironmentFiles,\
+                          ProtectSystem,ProtectHome,PrivateTmp,ReadWritePaths";
 /// Exists while systemd manages this machine.
 const SYSTEMD_RUNS: &str = "/run/systemd/system";
 /// Shorter than the pause before systemd restarts a failed node.
@@ -25,18 +30,19 @@ const FOREGROUND: &str = "add --foreground to run the node without the service";
 
 /// The installed unit, with its drop-in files.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Service {
+pub(in crate::commands) struct Service {
     config: PathBuf,
     /// The user and the group; `None` for root.
     owner: Option<(String, String)>,
     /// The directory that systemd gives to that user.
     directory: Option<PathBuf>,
     variables: BTreeMap<String, String>,
+    sandbox: Sandbox,
 }
 
 impl Service {
     /// `None` if there is no such service. One that reads another file than `config` is refused.
-    pub(super) fn find(config: &Path) -> Result<Option<Self>, Failure> {
+    pub(in crate::commands) fn find(config: &Path) -> Result<Option<Self>, Failure> {
         let shown = match run(Command::new("systemctl").args(["show", UNIT, PROPERTIES])) {
             Ok(shown) => shown,
             // A container may have the package, but no systemd.
@@ -56,18 +62,15 @@ impl Service {
     /// Enrols the host, starts the service unless it runs, and waits for it. A running node is never restarted.
     pub(super) async fn up(
         &self,
-        args: &UpArgs,
+        (args, yes): (&UpArgs, bool),
         (name, invitation): (Option<&str>, Option<&Invitation>),
         console: Console,
         environment: &Environment,
     ) -> Result<Report, Failure> {
-        let needs_root = |reason| Failure::failed(format!("{reason}; run this command as root, or {FOREGROUND}"));
-        // systemd does this only at the first start, which comes after the enrolment.
-        if let Some(((user, group), directory)) = self.owner.as_ref().zip(self.directory.as_ref()) {
-            run(Command::new("install").args(["-d", "-m", "700", "-o", user, "-g", group]).arg(directory))
-                .map_err(needs_root)?;
-        }
+        let host = self.open_directories(name, console)?;
+        let secrets = Secrets::given(args, host.file.backup.as_ref(), environment)?.encode();
         let mut enrol = self.step("enrol", name, console)?;
+        enrol.env(secrets::VARIABLE, &secrets);
         enrol.args(args.new.then_some("--new")).args(args.skip_network_check.then_some("--skip-network-check"));
         enrol.envs(invitation.map(|invitation| ("ENTANGLE_JOIN", invitation.to_string())));
         let enrolled = outcome(enrol.status())?;
@@ -76,6 +79,8 @@ impl Service {
         }
         run(Command::new("systemctl").args(["enable", "--now", UNIT])).map_err(needs_root)?;
         let mut report = self.step("report", name, console)?;
+        report.env(secrets::VARIABLE, &secrets);
+        report.args(args.replace_schedule.then_some("--replace-schedule")).args(yes.then_some("--yes"));
         report.arg(format!("--timeout={}", humantime::format_duration(args.timeout))).env_remove("ENTANGLE_JOIN");
         report.envs(invitation.map(|invitation| ("ENTANGLE_JOIN", invitation.to_string())));
         for variable in ["ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"] {
@@ -98,8 +103,39 @@ impl Service {
         }
     }
 
-    /// This program, for one step.
-    fn step(&self, step: &str, name: Option<&str>, console: Console) -> Result<Command, Failure> {
+    /// Lets the service write to the directories that the cluster file gives this host, and returns the host.
+    pub(in crate::commands) fn open_directories(&self, name: Option<&str>, console: Console) -> Result<Host, Failure> {
+        let environment = Environment::new(self.variables.iter().map(|(name, value)| (name.into(), value.into())))?;
+        let host = Host::load(&self.config, name.map(str::to_owned), &environment)?;
+        let state = self.directory.as_deref();
+        // A relative path, which a variable may give, starts in the state directory.
+        let is_outside = |path: &PathBuf| path.is_absolute() && !state.is_some_and(|state| path.starts_with(state));
+        let own: Vec<PathBuf> = host.own_directories().into_iter().filter(is_outside).collect();
+        let all = [own.clone(), host.shared_directories()].concat();
+        let closed = self.sandbox.closed(state, &all)?;
+        // Once a directory has been in use, an empty one may be a mount point that lacks its volume.
+        let is_new_host = !host.has_data()?;
+        for directory in own.iter().filter(|directory| is_new_host || closed.contains(&directory.as_path())) {
+            if is_unclaimed(directory) {
+                self.give(directory)?;
+            }
+        }
+        if closed.is_empty() {
+            return Ok(host);
+        }
+        write_drop_in(&self.sandbox.drop_in(&closed)?)?;
+        let names = closed.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
+        let when = if host.is_running()? { ", once you have restarted this member" } else { "" };
+        console.remark(&format!("{DROP_IN} lets the service write to {names}{when}"));
+        Ok(host)
+    }
+
+    /// This program without arguments, as the service's user and with the service's environment.
+    pub(in crate::commands) fn as_its_user(&self) -> Result<Command, Failure> {
+        // systemd does this only at the first start, which comes after the enrolment.
+        if let Some(directory) = &self.directory {
+            self.give(directory)?;
+        }
         let program = std::env::current_exe().map_err(|error| cannot_run(&error))?;
         let mut command = match &self.owner {
             Some((user, group)) => {
@@ -109,8 +145,6 @@ impl Service {
             }
             None => Command::new(program),
         };
-        command.args(["up", "--step", step, "--config"]).arg(&self.config).args(console.json.then_some("--json"));
-        command.args(name.map(|name| format!("--name={name}")));
         // The node will not see the variables of this shell.
         command
             .env_clear()
@@ -120,6 +154,22 @@ impl Service {
         }
         command.envs(&self.variables);
         Ok(command)
+    }
+
+    /// This program, for one step.
+    fn step(&self, step: &str, name: Option<&str>, console: Console) -> Result<Command, Failure> {
+        let mut command = self.as_its_user()?;
+        command.args(["up", "--step", step, "--config"]).arg(&self.config).args(console.json.then_some("--json"));
+        command.args(name.map(|name| format!("--name={name}")));
+        Ok(command)
+    }
+
+    /// Creates a directory if it is missing, and makes it private to the service's user.
+    fn give(&self, directory: &Path) -> Result<(), Failure> {
+        let (user, group) =
+            self.owner.as_ref().map_or(("root", "root"), |(user, group)| (user.as_str(), group.as_str()));
+        let mut install = Command::new("install");
+        run(install.args(["-d", "-m", "700", "-o", user, "-g", group]).arg(directory)).map(drop).map_err(needs_root)
     }
 
     /// Reads the output of `systemctl show`, and the environment files that it names.
@@ -162,8 +212,43 @@ impl Service {
                 .and_then(|names| names.split(' ').next())
                 .map(|name| Path::new("/var/lib").join(name)),
             variables,
+            sandbox: Sandbox {
+                is_read_only: one("ProtectSystem") == Some("strict"),
+                protects_homes: one("ProtectHome").is_some_and(|value| value != "no"),
+                has_private_tmp: one("PrivateTmp").is_some_and(|value| value != "no"),
+                writable: all("ReadWritePaths")
+                    .flat_map(words)
+                    .filter(|word| !word.is_empty())
+                    .map(|word| word.trim_start_matches(['-', '+']).into())
+                    .collect(),
+            },
         }))
     }
+}
+
+/// Whether a directory is missing, or is like a new file system: empty, and writable only for root.
+fn is_unclaimed(directory: &Path) -> bool {
+    match directory.metadata() {
+        Ok(found) => {
+            let is_empty = files::is_empty(directory, &[]).unwrap_or(false);
+            found.is_dir() && found.uid() == 0 && found.mode() & 0o022 == 0 && is_empty
+        }
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
+
+/// If this is interrupted, systemd still reports the old directories, so the next run repeats it.
+fn write_drop_in(text: &str) -> Result<(), Failure> {
+    let written = tempfile::NamedTempFile::new().and_then(|mut file| file.write_all(text.as_bytes()).map(|()| file));
+    let file =
+        written.map_err(|error| Failure::failed(format!("cannot create a temporary file: {error}; set TMPDIR")))?;
+    run(Command::new("install").args(["-D", "-m", "644"]).arg(file.path()).arg(DROP_IN)).map_err(needs_root)?;
+    run(Command::new("systemctl").arg("daemon-reload")).map(drop).map_err(needs_root)
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is given to `map_err`")]
+fn needs_root(reason: String) -> Failure {
+    Failure::failed(format!("{reason}; run this command as root, or {FOREGROUND}"))
 }
 
 /// The output of a program that has succeeded, or else what went wrong.
@@ -179,7 +264,7 @@ fn run(command: &mut Command) -> Result<String, String> {
 }
 
 /// A step has printed its own report or error.
-fn outcome(status: io::Result<ExitStatus>) -> Result<Report, Failure> {
+pub(in crate::commands) fn outcome(status: io::Result<ExitStatus>) -> Result<Report, Failure> {
     let status = status.map_err(|error| cannot_run(&error))?;
     let exits = [Exit::Done, Exit::Failed, Exit::Usage, Exit::Unverified, Exit::NotFound, Exit::Unavailable];
     match exits.into_iter().find(|exit| status.code() == Some(*exit as i32)) {
@@ -233,7 +318,8 @@ mod tests {
         let shown = format!(
             "ExecStart={{ path=entangle ; argv[]=entangle serve --config /etc/e.toml ; ignore_errors=no ; pid=0 }}\n\
              Environment=\"A=one two\" B=replaced\nEnvironmentFiles={} (ignore_errors=yes)\n\
-             EnvironmentFiles=/nowhere (ignore_errors=yes)\nStateDirectory=e\nUser=e\nGroup=\nLoadState=loaded\n",
+             EnvironmentFiles=/nowhere (ignore_errors=yes)\nStateDirectory=e\nUser=e\nGroup=\nLoadState=loaded\n\
+             ProtectSystem=strict\nProtectHome=yes\nPrivateTmp=no\nReadWritePaths=-/mnt/a \"-/mnt/b c\"\n",
             file.path().display()
         );
         let variables = [("A", "one two"), ("B", "from the file"), ("C", "a=b")];
@@ -242,6 +328,12 @@ mod tests {
             owner: Some(("e".to_owned(), "e".to_owned())),
             directory: Some("/var/lib/e".into()),
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            sandbox: Sandbox {
+                is_read_only: true,
+                protects_homes: true,
+                has_private_tmp: false,
+                writable: vec!["/mnt/a".into(), "/mnt/b c".into()],
+            },
         };
         assert_eq!(Service::parse(&shown).unwrap(), Some(expected));
         assert_eq!(Service::parse("LoadState=not-found\n").unwrap(), None);

@@ -1,5 +1,6 @@
 //! The checks of each member's installation: clocks, certificates, keys and leases.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use api::host::Port;
@@ -62,6 +63,7 @@ pub(super) fn clocks(facts: &Facts, found: &mut Findings) {
 
 pub(super) fn certificates(facts: &Facts, found: &mut Findings) {
     endpoint_certificate(facts, found);
+    private_cas(facts, found);
     for (placed, status) in found.reporting(facts) {
         let mesh_expires_s = status.mesh.as_ref().and_then(|mesh| mesh.certificate_expires_s);
         if let Some((level, expiry)) = mesh_expires_s.and_then(|expires_s| expiry(expires_s, facts.now_ms)) {
@@ -166,20 +168,43 @@ fn endpoint_certificate(facts: &Facts, found: &mut Findings) {
     }
 }
 
+/// A client that has pinned one CA cannot reach a member that uses another.
+fn private_cas(facts: &Facts, found: &mut Findings) {
+    let hosts = facts.members().filter_map(|placed| placed.member.status.as_ref().ok()?.host.as_ref());
+    let certificates = hosts.flat_map(|host| &host.ports).filter_map(|port| port.certificate.as_ref());
+    let fingerprints: BTreeSet<&str> = certificates.filter_map(|issued| issued.ca_fingerprint.as_deref()).collect();
+    if fingerprints.len() > 1 {
+        let message = format!(
+            "The members use different private CAs ({}), so a client may reach only some of them. Give all members the \
+             same private_ca.fingerprint, and restart those that change.",
+            Vec::from_iter(fingerprints).join(", ")
+        );
+        found.add(Problem, None, message, "entangle ca --endpoint URL", "docs/https.md#replace-the-ca");
+    }
+}
+
 fn port_certificate(placed: Placed<'_>, port: &Port, now_ms: u64, found: &mut Findings) {
     let name = &port.name;
     let Some(certificate) = &port.certificate else {
         // Websites are public, and the console refuses a sign-in from another machine without HTTPS.
         if name == "s3" && !port.listen.parse().is_ok_and(|listen: SocketAddr| listen.ip().is_loopback()) {
             let message = "The S3 port serves other machines without HTTPS, so others on the network can read objects \
-                           and new secrets. Set s3.tls_cert and s3.tls_key, and restart the member.";
-            found.add(Warning, placed.label(), message, placed.restart(), "docs/production.md");
+                           and new secrets. Set tls = \"private-ca\" in the cluster file, or s3.tls_cert and \
+                           s3.tls_key, and restart the member.";
+            found.add(Warning, placed.label(), message, placed.restart(), "docs/https.md");
         }
         return;
     };
     let (file, key_file) = (quoted(&certificate.file), quoted(&certificate.key_file));
     match certificate.expires_s.map(|expires_s| expiry(expires_s, now_ms)) {
         Some(None) => {}
+        Some(Some((level, expiry))) if certificate.ca_fingerprint.is_some() => {
+            let message = format!(
+                "The certificate of the {name} port {expiry}, so the member has failed to renew it. Check its clock and \
+                 its log, and restart it."
+            );
+            found.add(level, placed.label(), message, placed.restart(), EXPIRING);
+        }
         Some(Some((level, expiry))) => {
             let message = format!(
                 "The certificate of the {name} port {expiry}. Replace its files on the host; no restart is needed."

@@ -1,8 +1,9 @@
 //! Decides the findings. Nothing here does IO or reads a clock. The thresholds are those of the alert rules.
 
-mod data;
+mod backups;
 mod hosts;
 mod layout;
+mod space;
 
 use super::facts::Facts;
 use super::findings::{Finding, Findings};
@@ -19,9 +20,10 @@ pub(super) fn run(facts: &Facts, chosen: &[Check]) -> Vec<Finding> {
             Check::Regions => layout::regions(facts, &mut found),
             Check::Clocks => hosts::clocks(facts, &mut found),
             Check::Certificates => hosts::certificates(facts, &mut found),
-            Check::Space => data::space(facts, &mut found),
-            Check::Backups => data::backups(facts, &mut found),
-            Check::Drill => data::drill(facts, &mut found),
+            Check::Space => space::space(facts, &mut found),
+            Check::Backups => backups::backups(facts, &mut found),
+            Check::Drill => backups::drill(facts, &mut found),
+            Check::Kit => backups::kit(facts, &mut found),
             Check::Keys => hosts::keys(facts, &mut found),
             Check::Leases => hosts::leases(facts, &mut found),
         }

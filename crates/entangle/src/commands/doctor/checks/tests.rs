@@ -1,6 +1,7 @@
 //! Each test spoils one fact of a sound cluster, and expects one finding.
 #![allow(clippy::unwrap_used)]
 
+use api::backups::{Backups, DrillSchedule, Run, Schedule, TaskStatus};
 use api::health::{BackupKey, HealthState};
 use api::host::Host;
 use api::mesh::{Mesh, UdpFault};
@@ -13,6 +14,7 @@ use super::*;
 use crate::commands::doctor::facts::{Group, Listing, Member, MemberStatus, Record};
 use crate::commands::doctor::findings::Level::{self, Problem, Unknown, Warning};
 use crate::commands::doctor::report;
+use crate::commands::kit::KitState;
 use crate::console::{Report, Style};
 use crate::exit::Exit;
 
@@ -51,9 +53,20 @@ fn sound_member(replica: u32, region: &str) -> Member {
     Member { replica, name, record, is_arbiter: false, status: Ok(status) }
 }
 
-fn drilled(passed: bool, all_groups: bool, cluster: &str, age_days: u64) -> Value {
-    let backup = json!({ "cluster": cluster, "created_ms": (NOW_S - age_days * DAY_S) * 1000 });
-    json!({ "passed": passed, "all_groups": all_groups, "backup": backup })
+fn passed(age_days: u64) -> Option<Run> {
+    let mut run = Run::default();
+    run.began_ms = (NOW_S - age_days * DAY_S) * 1000;
+    Some(run)
+}
+
+/// A weekly backup and a quarterly drill, which are older than the limits for those without a schedule.
+fn sound_backups() -> Box<Backups> {
+    let drill = Some(DrillSchedule { every_s: 90 * DAY_S, on: "node-3".into(), scratch: None });
+    let mut backups = Box::<Backups>::default();
+    backups.schedule = Some(Schedule { drill, ..Schedule::new("s3://acme/entangle", 7 * DAY_S) });
+    (backups.backup.last, backups.backup.last_success) = (passed(6), passed(6));
+    (backups.drill.last, backups.drill.last_success) = (passed(40), passed(40));
+    backups
 }
 
 fn sound() -> Facts {
@@ -65,7 +78,6 @@ fn sound() -> Facts {
         now_ms: NOW_MS,
         endpoint: "https://s3.example.org".parse().unwrap(),
         endpoint_expires_s: Some(Ok(NOW_S + 60 * DAY_S)),
-        cluster: "c1".to_owned(),
         health: parsed(json!({ "state": "healthy", "groups": [verdict], "last_backup_ms": NOW_MS - 1000 })),
         regions: parsed(json!(losses)),
         spaces: parsed(json!([{
@@ -74,7 +86,8 @@ fn sound() -> Facts {
         }])),
         groups: vec![Group { id: 1, name: None, listing: Ok(listing) }],
         backup_key: Ok(BackupKey::default()),
-        drill: parsed(drilled(true, true, "c1", 7)),
+        backups: Ok(sound_backups()),
+        kit: Some(KitState::Current { id: "k".into(), created_ms: NOW_MS }),
     }
 }
 
@@ -105,6 +118,14 @@ fn clock(facts: &mut Facts) -> &mut Clock {
 
 fn mesh(facts: &mut Facts) -> &mut Mesh {
     status(facts).mesh.as_mut().unwrap()
+}
+
+fn record_of(facts: &mut Facts) -> &mut Backups {
+    facts.backups.as_mut().unwrap()
+}
+
+fn last(task: &mut TaskStatus) -> &mut Run {
+    task.last.as_mut().unwrap()
 }
 
 fn expire(facts: &mut Facts, expires_s: Option<u64>) {
@@ -140,10 +161,17 @@ fn expect(check: Check, cases: &[(Spoil, Level, &str)]) {
 fn the_exit_code_follows_the_worst_finding() {
     let all = Check::value_variants();
     assert_eq!(reported(|_| {}, all).exit, Exit::Done);
-    assert_eq!(reported(|facts| facts.drill = None, all).exit, Exit::Unavailable);
-    let both = reported(|facts| (facts.drill, facts.regions[0].serves) = (None, Some(false)), all);
+    let undrilled: Spoil = |facts| record_of(facts).drill.last_success = None;
+    assert_eq!(reported(undrilled, all).exit, Exit::Unavailable);
+    let both = reported(
+        |facts| {
+            record_of(facts).drill.last_success = None;
+            facts.regions[0].serves = Some(false);
+        },
+        all,
+    );
     assert!(both.exit == Exit::Failed && both.text.find("warning  regions") < both.text.find("unknown  drill"));
-    let skipped = reported(|facts| facts.drill = None, &[Check::Health]);
+    let skipped = reported(undrilled, &[Check::Health]);
     assert!(skipped.exit == Exit::Done && skipped.text.contains("ok       health\nskipped  addresses"), "{skipped:?}");
 }
 
@@ -166,7 +194,7 @@ fn a_member_or_group_that_has_not_reported_passes_no_check() {
     let old = [Check::Clocks, Check::Certificates, Check::Keys, Check::Leases];
     assert_eq!(unknown(|facts| status(facts).host = None, "node-2"), old);
     let lost: Spoil = |facts| facts.groups.push(Group { id: 2, name: Some("eu".into()), listing: Err("down".into()) });
-    assert_eq!(unknown(lost, "group eu").len(), Check::value_variants().len() - 2, "all but backups and the drill");
+    assert_eq!(unknown(lost, "group eu").len(), Check::value_variants().len() - 3, "all but the checks of backups");
 }
 
 #[test]
@@ -237,11 +265,25 @@ fn clocks() {
 
 #[test]
 fn certificates() {
+    fn issue(facts: &mut Facts, member: usize, fingerprint: &str) {
+        let host = listing(facts).members[member].status.as_mut().unwrap().host.as_mut().unwrap();
+        host.ports[0].certificate.as_mut().unwrap().ca_fingerprint = Some(fingerprint.to_owned());
+    }
+    fn unrenewed(facts: &mut Facts) {
+        issue(facts, 1, "sha256:a");
+        expire(facts, Some(NOW_S + DAY_S));
+    }
+    fn two_cas(facts: &mut Facts) {
+        issue(facts, 0, "sha256:a");
+        issue(facts, 1, "sha256:b");
+    }
     expect(
         Check::Certificates,
         &[
             (|facts| expire(facts, Some(NOW_S + 13 * DAY_S)), Warning, "cp NEW-CERT '/etc/my cert.pem'"),
             (|facts| expire(facts, Some(NOW_S - 1)), Problem, "s3 port expired"),
+            (unrenewed, Warning, "has failed to renew it. Check its clock"),
+            (two_cas, Problem, "different private CAs (sha256:a, sha256:b)"),
             (|facts| expire(facts, None), Unknown, "cannot read the dates"),
             (|facts| host(facts).ports[0].certificate = None, Warning, "without HTTPS"),
             (|facts| mesh(facts).certificate_expires_s = Some(NOW_S + 5), Warning, "mesh certificate expires"),
@@ -260,38 +302,85 @@ fn space() {
             (|facts| facts.spaces[0].full_members = vec![2], Problem, "entangle disk add DIR --node node-2"),
             (|facts| status(facts).is_below_reserve = true, Problem, "is full"),
             (|facts| facts.spaces[0].full_in_seconds = Some(6 * DAY_S), Warning, "full in 6 days"),
-            (|facts| facts.spaces[0].full_in_seconds = None, Unknown, "an hour of samples"),
+            (
+                |facts| {
+                    let space = &mut facts.spaces[0];
+                    (space.full_in_seconds, space.available_bytes) = (None, 300);
+                },
+                Unknown,
+                "an hour of samples",
+            ),
             (|facts| facts.spaces[0].rebuild_shortfall_bytes = Some(7), Warning, "would lack 7 B"),
             (|facts| facts.spaces[0].rebuild_shortfall_bytes = None, Unknown, "repair"),
             (|facts| facts.spaces.clear(), Unknown, "has not reported"),
         ],
     );
+    assert_eq!(findings(|facts| facts.spaces[0].full_in_seconds = None), [], "a new cluster that is half empty");
 }
 
 #[test]
-fn backups_and_the_drill() {
+fn scheduled_backups() {
     expect(
         Check::Backups,
         &[
-            (|facts| facts.health.as_mut().unwrap().last_backup_ms = None, Problem, "no record"),
-            (
-                |facts| facts.health.as_mut().unwrap().last_backup_ms = Some(NOW_MS - 3000 * DAY_S),
-                Problem,
-                "3 days ago",
-            ),
-            (|facts| facts.backup_key.as_mut().unwrap().warning = Some("rotated".into()), Warning, "rotated"),
-            (|facts| facts.backup_key = Err("down".into()), Unknown, "down"),
+            (|facts| last(&mut record_of(facts).backup).error = Some("denied".into()), Problem, "has failed: denied"),
+            (|facts| last(&mut record_of(facts).backup).warning = Some("locked".into()), Warning, "locked"),
+            (|facts| record_of(facts).backup.overdue = true, Problem, "backup is overdue"),
+            (|facts| record_of(facts).verification.overdue = true, Problem, "run --verify"),
+            (|facts| record_of(facts).backup = TaskStatus::default(), Unknown, "has not finished"),
+            (|facts| record_of(facts).suspended = Some("quarantine".into()), Problem, "do not run: quarantine"),
         ],
     );
+    let unread = findings(|facts| (facts.backups, facts.kit) = (Err("down".into()), None));
+    let unread: Vec<_> = unread.iter().map(|finding| (finding.check, finding.level)).collect();
+    assert_eq!(unread, [Check::Backups, Check::Drill, Check::Kit].map(|check| (check, Unknown)));
+}
+
+#[test]
+fn backups_without_a_schedule() {
+    let cases: [(Spoil, &[Level]); 5] = [
+        (|_| {}, &[]),
+        (|facts| facts.health.as_mut().unwrap().last_backup_ms = None, &[Problem]),
+        (|facts| facts.health.as_mut().unwrap().last_backup_ms = Some(NOW_MS - 3000 * DAY_S), &[Problem]),
+        (|facts| facts.backup_key.as_mut().unwrap().warning = Some("rotated".into()), &[Warning]),
+        (|facts| facts.backup_key = Err("down".into()), &[Unknown]),
+    ];
+    for (spoil, levels) in cases {
+        let mut facts = sound();
+        record_of(&mut facts).schedule = None;
+        spoil(&mut facts);
+        let found = run(&facts, &[Check::Backups]);
+        assert_eq!(found.iter().map(|finding| finding.level).collect::<Vec<_>>(), levels, "{found:?}");
+    }
+}
+
+#[test]
+fn the_drill_and_the_kit() {
+    fn unschedule(facts: &mut Facts, last_success: Option<Run>) {
+        record_of(facts).schedule.as_mut().unwrap().drill = None;
+        record_of(facts).drill.last_success = last_success;
+    }
     expect(
         Check::Drill,
         &[
-            (|facts| facts.drill = None, Unknown, "--drill-report"),
-            (|facts| facts.drill = parsed(drilled(true, true, "c2", 1)), Unknown, "another cluster"),
-            (|facts| facts.drill = parsed(drilled(false, true, "c1", 1)), Problem, "failed"),
-            (|facts| facts.drill = parsed(json!({ "error": { "message": "wrong key" } })), Problem, "wrong key"),
-            (|facts| facts.drill = parsed(drilled(true, false, "c1", 1)), Warning, "only one group"),
-            (|facts| facts.drill = parsed(drilled(true, true, "c1", 31)), Warning, "31 days old"),
+            (|facts| last(&mut record_of(facts).drill).error = Some("wrong key".into()), Problem, "wrong key"),
+            (|facts| record_of(facts).drill.overdue = true, Problem, "run --drill"),
+            (|facts| record_of(facts).drill = TaskStatus::default(), Unknown, "has not finished"),
+            (|facts| unschedule(facts, None), Warning, "entangle drill --kit FILE --report"),
+            (|facts| unschedule(facts, passed(31)), Warning, "31 days ago"),
+        ],
+    );
+    assert_eq!(findings(|facts| unschedule(facts, passed(29))), []);
+    expect(
+        Check::Kit,
+        &[
+            (|facts| facts.kit = Some(KitState::Missing), Problem, "entangle kit write FILE"),
+            (|facts| facts.kit = Some(KitState::NoSchedule), Warning, "does not back itself up"),
+            (
+                |facts| facts.kit = Some(KitState::Outdated { id: "k".into(), created_ms: 0, reason: "a key".into() }),
+                Warning,
+                "out of date: a key",
+            ),
         ],
     );
 }
