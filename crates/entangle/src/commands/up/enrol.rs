@@ -157,6 +157,7 @@ impl Enrolment<'_> {
             return Err(Failure::usage(format!("the token does not make a node a member; {ADVICE}")));
         }
         invitation.expect_same_file(file)?;
+        self.host.expect_shared_repository()?;
         // A join overwrites the cluster key.
         if self.host.has_data()? || (self.host.has_key_file(CLUSTER_KEY)? && !self.host.has_key_file(JOIN_KEY)?) {
             return Err(Failure::failed(format!(

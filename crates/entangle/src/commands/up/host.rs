@@ -106,6 +106,17 @@ impl Host {
         }
     }
 
+    /// The first host has created a shared repository, so a host that lacks the directory has not mounted it.
+    pub(super) fn expect_shared_repository(&self) -> Result<(), Failure> {
+        let shared = self.file.backup.as_ref().filter(|backup| backup.shared_directory && backup.to.starts_with('/'));
+        let Some(to) = shared.map(|backup| &backup.to) else { return Ok(()) };
+        std::fs::read_dir(to).map(drop).map_err(|error| {
+            Failure::failed(format!(
+                "the repository {to} cannot be read on this host: {error}; mount it, and give the node's user access to it"
+            ))
+        })
+    }
+
     /// Finds a wrong path before the node is in the cluster.
     pub(super) fn expect_certificates(&self) -> Result<(), Failure> {
         let unusable = |path: &Path, error: std::io::Error| {

@@ -114,7 +114,7 @@ impl Service {
         let all = [own.clone(), host.shared_directories()].concat();
         let closed = self.sandbox.closed(state, &all)?;
         // Once a directory has been in use, an empty one may be a mount point that lacks its volume.
-        let is_new_host = !host.has_data()?;
+        let is_new_host = !host.has_data()? && !host.has_key_file(server::POLICY_FILE)?;
         for directory in own.iter().filter(|directory| is_new_host || closed.contains(&directory.as_path())) {
             if is_unclaimed(directory) {
                 self.give(directory)?;
