@@ -4,27 +4,46 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand as _};
 use types::limits::MEMBERS_MAX;
 
-use super::RemoteArgs;
+use super::kit::KitFile;
+use super::{RemoteArgs, ScheduleCommand};
 use crate::exit::Failure;
 
 /// How to open a backup repository.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub(crate) struct RepositoryArgs {
+    /// Recovery kit, which has the repository, its credentials and its key; `-` reads standard input
+    #[arg(long, value_name = "FILE", group = "repository_key")]
+    pub(crate) kit: Option<KitFile>,
     /// File with the key that encrypts the repository, such as the output of `openssl rand -hex 32`
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "repository_key")]
     pub(crate) key_file: Option<PathBuf>,
     /// URL of a compatible service that holds the repository, instead of the provider's
-    #[arg(long, value_name = "URL", requires = "key_file")]
+    #[arg(long, value_name = "URL", requires = "repository_key")]
     pub(crate) store_endpoint: Option<String>,
     /// File of NAME=value lines with the repository's credentials [default: the provider's environment variables]
-    #[arg(long, value_name = "FILE", requires = "key_file")]
+    #[arg(long, value_name = "FILE", requires = "repository_key")]
     pub(crate) store_credentials: Option<PathBuf>,
     /// Retry a request to the repository's service once it has made no progress for this long [default: 15s]
-    #[arg(long, value_name = "DURATION", requires = "key_file", value_parser = stall_timeout)]
+    #[arg(long, value_name = "DURATION", requires = "repository_key", value_parser = stall_timeout)]
     pub(crate) store_timeout: Option<Duration>,
+}
+
+impl RepositoryArgs {
+    /// The repository that a flag has `given`, or else that of the kit.
+    pub(crate) fn optional_url<'a>(&'a self, given: Option<&'a Path>) -> Result<Option<&'a Path>, Failure> {
+        let kit = self.kit.as_ref().map(KitFile::read).transpose()?;
+        Ok(given.or(kit.map(|kit| Path::new(&kit.repository))))
+    }
+
+    /// The same for a command that needs a repository.
+    pub(crate) fn url<'a>(&'a self, given: Option<&'a Path>) -> Result<&'a Path, Failure> {
+        self.optional_url(given)?.ok_or_else(|| Failure::usage("name the repository with --from, or give --kit"))
+    }
 }
 
 fn stall_timeout(text: &str) -> Result<Duration, &'static str> {
@@ -36,10 +55,10 @@ fn stall_timeout(text: &str) -> Result<Duration, &'static str> {
 #[derive(Args, Debug, Default)]
 pub(crate) struct GroupRepositoryArgs {
     /// Repository of one group; may be repeated [default: groups/NUMBER below the root's]
-    #[arg(long, value_name = "GROUP=URL", requires = "key_file", value_parser = of_group)]
+    #[arg(long, value_name = "GROUP=URL", requires = "repository_key", value_parser = of_group)]
     group_repository: Vec<(String, String)>,
     /// Credentials file for the repository of one group; may be repeated [default: that of the root's]
-    #[arg(long, value_name = "GROUP=FILE", requires = "key_file", value_parser = of_group)]
+    #[arg(long, value_name = "GROUP=FILE", requires = "repository_key", value_parser = of_group)]
     group_credentials: Vec<(String, String)>,
 }
 
@@ -84,15 +103,17 @@ fn of_group(text: &str) -> Result<(String, String), &'static str> {
 pub(crate) enum BackupCommand {
     Take(Box<BackupArgs>),
     List(Box<BackupListArgs>),
+    Schedule(Box<ScheduleCommand>),
 }
 
 impl Args for BackupCommand {
     fn augment_args(command: Command) -> Command {
         let list = BackupListArgs::augment_args(Command::new("list")).about("List the backups in a repository");
-        BackupArgs::augment_args(command)
-            .subcommand(list)
-            .subcommand_negates_reqs(true)
-            .args_conflicts_with_subcommands(true)
+        let schedule = ScheduleCommand::augment_subcommands(Command::new("schedule"))
+            .about("Let the cluster back itself up")
+            .subcommand_required(true)
+            .arg_required_else_help(true);
+        BackupArgs::augment_args(command).subcommand(list).subcommand(schedule).subcommand_negates_reqs(true)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -102,9 +123,20 @@ impl Args for BackupCommand {
 
 impl FromArgMatches for BackupCommand {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(match matches.subcommand_matches("list") {
-            Some(list) => Self::List(Box::new(BackupListArgs::from_arg_matches(list)?)),
-            None => Self::Take(Box::new(BackupArgs::from_arg_matches(matches)?)),
+        let Some((name, of_subcommand)) = matches.subcommand() else {
+            return Ok(Self::Take(Box::new(BackupArgs::from_arg_matches(matches)?)));
+        };
+        // Clap's `args_conflicts_with_subcommands` would also refuse global flags, as in `backup --json list`.
+        let own = BackupArgs::augment_args(Command::new("backup"));
+        let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        if let Some(flag) = own.get_arguments().find(|flag| is_given(flag.get_id().as_str())) {
+            let flag = flag.get_long().unwrap_or_default();
+            let message = format!("--{flag} cannot stand before the subcommand `{name}`, whose flags follow it\n");
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+        }
+        Ok(match name {
+            "list" => Self::List(Box::new(BackupListArgs::from_arg_matches(of_subcommand)?)),
+            _ => Self::Schedule(Box::new(ScheduleCommand::from_arg_matches(of_subcommand)?)),
         })
     }
 
@@ -117,9 +149,9 @@ impl FromArgMatches for BackupCommand {
 /// `entangle backup list`
 #[derive(Args, Debug)]
 pub(crate) struct BackupListArgs {
-    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
-    #[arg(long, value_name = "URL", requires = "key_file")]
-    pub(crate) from: PathBuf,
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of --kit]
+    #[arg(long, value_name = "URL", requires = "repository_key", required_unless_present = "kit")]
+    pub(crate) from: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
     /// List the backups of this group, instead of those of the whole cluster
@@ -147,7 +179,7 @@ pub(crate) struct BackupArgs {
     #[arg(long, conflicts_with = "data")]
     pub(crate) without_bodies: bool,
     /// Back up this data directory of a stopped single node instead. Copy its keys directory (--keys, or DATA-keys) separately
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["key_file", "keep", "verify", "endpoint", "access_key", "profile", "ca"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["key_file", "kit", "keep", "verify", "endpoint", "access_key", "profile", "ca"])]
     pub(crate) data: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
@@ -156,13 +188,14 @@ pub(crate) struct BackupArgs {
 /// `entangle restore`
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// Repository, with --key-file; otherwise the backup file of a stopped node
-    #[arg(long, value_name = "URL")]
-    pub(crate) from: PathBuf,
+    /// Repository, with --key-file or --kit; otherwise the backup file of a stopped node [default: the repository of --kit]
+    #[arg(long, value_name = "URL", required_unless_present = "kit")]
+    pub(crate) from: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
-    /// Data directory to create: missing, empty, or that of an interrupted restore
-    #[arg(long, value_name = "DIR", required_unless_present = "list")]
+    /// Data directory to create: missing, empty, or that of an interrupted restore. With --kit and without this flag, the
+    /// backup replaces a lost cluster, as this host's member of the cluster file
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["list", "kit"])]
     pub(crate) data: Option<PathBuf>,
     /// Directory for large objects, on a disk of the new node; may be repeated [default: the data directory]
     #[arg(long, value_name = "DIR", conflicts_with = "list")]
@@ -171,43 +204,55 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,
     /// List the backups in the repository, as `entangle backup list` does, and restore nothing
-    #[arg(long, requires = "key_file", conflicts_with_all = ["data", "backup"])]
+    #[arg(long, requires = "repository_key", conflicts_with_all = ["data", "backup"])]
     pub(crate) list: bool,
     /// Backup to restore [default: that of the interrupted restore, or the newest]
-    #[arg(long, value_name = "ID", requires = "key_file")]
+    #[arg(long, value_name = "ID", requires = "repository_key")]
     pub(crate) backup: Option<String>,
     /// Restore this group of a whole cluster's backup, instead of the root
-    #[arg(long, value_name = "GROUP", requires = "key_file")]
+    #[arg(long, value_name = "GROUP", requires = "repository_key")]
     pub(crate) group: Option<String>,
     /// Join token of the running root, or @FILE; to restore the root beside running groups, a token of one of them
-    #[arg(long, value_name = "TOKEN", requires = "key_file", conflicts_with = "list")]
+    #[arg(long, value_name = "TOKEN", requires = "repository_key", conflicts_with = "list")]
     pub(crate) join: Option<String>,
     /// Trust file, or directory of them, that the backup's checkpoint must satisfy [default: the one in the backup]
-    #[arg(long = "trust-file", visible_alias = "policy", value_name = "PATH", requires = "key_file")]
+    #[arg(long = "trust-file", visible_alias = "policy", value_name = "PATH", requires = "repository_key")]
     pub(crate) policy: Option<PathBuf>,
-    /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
-    #[arg(long, requires = "key_file")]
+    /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region, or this host's member]
+    #[arg(long, requires = "repository_key")]
     pub(crate) name: Option<String>,
     /// Region of the new node [default: the setting `region`, or else us-east-1]
-    #[arg(long, requires = "key_file")]
+    #[arg(long, requires = "repository_key")]
     pub(crate) region: Option<String>,
-    /// Address at which other nodes reach it
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700", requires = "key_file")]
-    pub(crate) mesh: String,
+    /// Address at which other nodes reach it [default: 127.0.0.1:9700]
+    #[arg(long, value_name = "HOST:PORT", requires = "repository_key")]
+    pub(crate) mesh: Option<String>,
     /// Restore only the metadata here. The cluster reads large objects from the repository, and fetches them once it has N full members
-    #[arg(long, value_name = "N", requires = "key_file", conflicts_with = "list", value_parser = clap::value_parser!(u32).range(1..=MEMBERS_MAX as i64))]
+    #[arg(long, value_name = "N", requires = "repository_key", conflicts_with = "list", value_parser = clap::value_parser!(u32).range(1..=MEMBERS_MAX as i64))]
     pub(crate) members: Option<u32>,
     /// Continue even if the bodies of some objects are missing or damaged; they are listed
-    #[arg(long, requires = "key_file")]
+    #[arg(long, requires = "repository_key")]
     pub(crate) without_bodies: bool,
+    /// Without --data: continue although hosts of the lost cluster do not respond
+    #[arg(long, requires = "kit", conflicts_with_all = ["data", "list"])]
+    pub(crate) skip_network_check: bool,
+    /// Without --data: expire nothing, send no events and take no backups until `entangle cluster release`
+    #[arg(long, requires = "kit", conflicts_with = "list")]
+    pub(crate) quarantine: bool,
+    /// Without --data: restore as this user, for `entangle up --foreground`, even if the service is installed
+    #[arg(long, requires = "kit", conflicts_with_all = ["data", "list"])]
+    pub(crate) foreground: bool,
+    /// This process already runs as the user of the service
+    #[arg(long, hide = true, requires = "kit", conflicts_with_all = ["data", "list", "foreground"])]
+    pub(crate) step: bool,
 }
 
 /// `entangle drill`
 #[derive(Args, Debug)]
 pub(crate) struct DrillArgs {
-    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
-    #[arg(long, value_name = "URL", requires = "key_file")]
-    pub(crate) from: PathBuf,
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of --kit]
+    #[arg(long, value_name = "URL", requires = "repository_key", required_unless_present = "kit")]
+    pub(crate) from: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
     #[command(flatten)]
@@ -224,6 +269,11 @@ pub(crate) struct DrillArgs {
     /// Trust file, or directory of them, that the backup's checkpoint must satisfy [default: the one in the backup]
     #[arg(long = "trust-file", visible_alias = "policy", value_name = "PATH")]
     pub(crate) policy: Option<PathBuf>,
+    /// Record the result in the running cluster, for `status` and `doctor`. Only this uses the connection flags
+    #[arg(long)]
+    pub(crate) report: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }
 
 /// `entangle bucket restore`
@@ -231,9 +281,9 @@ pub(crate) struct DrillArgs {
 pub(crate) struct BucketRestoreArgs {
     /// What to restore, as s3://BUCKET or s3://BUCKET/PREFIX
     pub(crate) source: String,
-    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
-    #[arg(long, value_name = "URL", requires = "key_file")]
-    pub(crate) from: PathBuf,
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of --kit]
+    #[arg(long, value_name = "URL", requires = "repository_key", required_unless_present = "kit")]
+    pub(crate) from: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
     #[command(flatten)]

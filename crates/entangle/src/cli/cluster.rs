@@ -126,8 +126,8 @@ pub(crate) struct ClusterRescueArgs {
     /// If one of several groups was rescued or restored since that member stopped: the highest replica number it has had
     #[arg(long, value_name = "NUMBER")]
     pub(crate) replica_above: Option<u32>,
-    /// Backup repository; the rescue says what its newest backup has that the member lacks
-    #[arg(long, value_name = "URL", requires = "key_file")]
+    /// Backup repository; the rescue says what its newest backup has that the member lacks [default: that of --kit]
+    #[arg(long, value_name = "URL", requires = "repository_key")]
     pub(crate) repository: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) access: RepositoryArgs,

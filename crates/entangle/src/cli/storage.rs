@@ -13,17 +13,17 @@ use super::{ClusterNodesArgs, GroupRepositoryArgs, RemoteArgs, RepositoryArgs};
 pub(crate) struct ScrubArgs {
     /// What to check: s3://BUCKET or s3://BUCKET/PREFIX [default: everything]
     pub(crate) objects: Option<String>,
-    /// Backup repository from which to repair what has no good copy in the cluster
-    #[arg(long, value_name = "URL", requires = "key_file")]
+    /// Backup repository from which to repair what has no good copy in the cluster [default: that of --kit]
+    #[arg(long, value_name = "URL", requires = "repository_key")]
     pub(crate) from: Option<PathBuf>,
     /// Record ledger entries and undeletable objects without any good copy as lost, so that backups and erasures work again. For the ledger, this cannot be undone
     #[arg(long, conflicts_with = "objects")]
     pub(crate) accept_loss: bool,
     /// Continue a scrub of the same objects that a restart, a failure or --cancel has interrupted
-    #[arg(long, conflicts_with_all = ["from", "accept_loss", "cancel"])]
+    #[arg(long, conflicts_with_all = ["from", "kit", "accept_loss", "cancel"])]
     pub(crate) resume: bool,
     /// Cancel the scrubs that this command or the console has started. The background scrub continues
-    #[arg(long, conflicts_with_all = ["objects", "from", "accept_loss"])]
+    #[arg(long, conflicts_with_all = ["objects", "from", "kit", "accept_loss"])]
     pub(crate) cancel: bool,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,

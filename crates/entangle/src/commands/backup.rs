@@ -6,6 +6,7 @@ mod outcome;
 pub(super) mod parts;
 mod retention;
 mod run;
+pub(super) mod scheduled;
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -15,15 +16,19 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use client::Request;
-use recovery::repository::{BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, Source, SourceError, Summary};
+use recovery::repository::{
+    BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, RepositoryError, Source, SourceError, Summary,
+};
 use serde_json::json;
 use types::GroupId;
 
 use super::folder;
+use super::kit::access;
 use super::serve::absolute;
 use crate::cli::{BackupArgs, GroupRepositoryArgs, RepositoryArgs};
 use crate::console::{Console, Report, bytes, count};
 use crate::exit::{Exit, Failure};
+use crate::kit::Kit;
 use crate::remote::Remote;
 use crate::settings::{self, Environment};
 use crate::when;
@@ -100,6 +105,23 @@ pub(super) fn recorded_groups(backups: &[Summary]) -> Vec<&GroupBackup> {
     records.filter(|record| seen.insert((record.id, &record.repository))).collect()
 }
 
+/// The kit as it applies to the repository at `url`, with the flags that override it.
+pub(super) fn kit_for(kit: &Kit, url: &Path, args: &RepositoryArgs) -> Result<Kit, Failure> {
+    kit_with(kit, url, args, args.store_credentials.as_deref())
+}
+
+fn kit_with(kit: &Kit, url: &Path, args: &RepositoryArgs, credentials: Option<&Path>) -> Result<Kit, Failure> {
+    let read = |path: &Path| {
+        files::read_text(path).map_err(|error| Failure::from(&RepositoryError::Io(path.to_owned(), error)))
+    };
+    let (url, text) = (absolute_url(url_text(url)?), credentials.map(read).transpose()?);
+    Ok(access::for_repository(kit, &url, args.store_endpoint.as_deref(), text.as_deref().map(String::as_str)))
+}
+
+fn url_text(url: &Path) -> Result<&str, Failure> {
+    url.to_str().ok_or_else(|| Failure::usage("the repository's URL is not valid UTF-8"))
+}
+
 /// A URL that means the same in any working directory.
 fn absolute_url(url: &str) -> String {
     if url.contains("://") { url.to_owned() } else { absolute(Path::new(url)).display().to_string() }
@@ -112,21 +134,38 @@ fn open_with(
     create: bool,
     console: Console,
 ) -> Result<Repository, Failure> {
+    let opened = match &args.kit {
+        Some(file) => {
+            let kit = kit_with(file.read()?, url, args, credentials)?;
+            let key = BackupKey::parse(kit.backup_key.as_bytes())
+                .map_err(|error| Failure::usage(format!("the backup key in the kit {file} cannot be used: {error}")))?;
+            let settings = access::settings(&kit);
+            Repository::open_with(&kit.repository, (kit.store_endpoint.as_deref(), settings.as_deref()), key, create)
+        }
+        None => {
+            let key = read_key(args.key_file.as_deref(), create)?;
+            Repository::open(url_text(url)?, (args.store_endpoint.as_deref(), credentials), key, create)
+        }
+    };
+    let repository = opened.map_err(|error| Failure::from(&error))?;
+    let repository = args.store_timeout.into_iter().fold(repository, Repository::with_stall_timeout);
+    Ok(repository.with_retry_notice(Arc::new(move |error| {
+        console.remark(&format!("retrying a request to the repository: {error}"));
+    })))
+}
+
+fn read_key(file: Option<&Path>, create: bool) -> Result<BackupKey, Failure> {
     let advice = if create {
         "; create one with `openssl rand -hex 32 > backup.key`, and store a copy away from the cluster"
     } else {
         ""
     };
-    let key_file =
-        args.key_file.as_ref().ok_or_else(|| Failure::usage(format!("a repository needs --key-file{advice}")))?;
-    let key = BackupKey::read(key_file).map_err(|error| Failure::usage(format!("{error}{advice}")))?;
-    let url = url.to_str().ok_or_else(|| Failure::usage("the repository's URL is not valid UTF-8"))?;
-    let repository = Repository::open(url, (args.store_endpoint.as_deref(), credentials), key, create)
-        .map_err(|error| Failure::from(&error))?;
-    let repository = args.store_timeout.into_iter().fold(repository, Repository::with_stall_timeout);
-    Ok(repository.with_retry_notice(Arc::new(move |error| {
-        console.remark(&format!("retrying a request to the repository: {error}"));
-    })))
+    let file = file.ok_or_else(|| Failure::usage(format!("a repository needs --key-file{advice}")))?;
+    // Its text would pass for a key, with which no backup opens and new ones could not be restored from the kit.
+    if file.is_file() && files::read_text(file).is_ok_and(|text| Kit::decode(&text).is_ok()) {
+        return Err(Failure::usage(format!("{} is a recovery kit; give it with --kit", file.display())));
+    }
+    BackupKey::read(file).map_err(|error| Failure::usage(format!("{error}{advice}")))
 }
 
 pub(super) fn describe(backup: &Summary) -> Vec<(&'static str, String)> {

@@ -1,5 +1,7 @@
 //! `entangle restore` from a repository, and `entangle backup list`. `folder.rs` has the form for the backup file of a stopped node.
 
+mod member;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -7,14 +9,15 @@ use anyhow::Context as _;
 use mesh::links::identity::{JoinError, Role, Token};
 use recovery::backup::BackupError;
 use recovery::repository::{Repository, RepositoryError, Restore, Restored, SOURCE_NAME, Summary};
-use serde_json::json;
+use serde_json::{Value, json};
 use server::cluster::ClusterError;
 use types::GroupId;
 
 use super::backup::parts::Parts;
-use super::backup::{NAMED_MAX, describe, open, open_group};
+use super::backup::{NAMED_MAX, describe, kit_for, open, open_group};
 use super::folder::{self, blocking, show};
 use super::join::{read_token, refused};
+use super::kit::access;
 use super::release::QUARANTINED;
 use super::serve::{absolute, quoted};
 use super::trust::Trust;
@@ -25,24 +28,84 @@ use crate::progress::Progress;
 use crate::settings::{Environment, Origin, Sourced, kms, new_region, reached};
 use crate::when;
 
-pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    if let Some(data) = &args.data {
-        recovery::backup::await_data(data).map_err(|error| Failure::failed(error.to_string()))?;
+const DEFAULT_MESH: &str = "127.0.0.1:9700";
+const REPEAT_REVOCATIONS: &str = "Access keys, roles and bucket settings are those of the backup. Repeat later revocations \
+    and changes before clients connect.";
+
+/// The node that a restore creates.
+struct NewNode {
+    data: PathBuf,
+    keys: PathBuf,
+    disks: Vec<PathBuf>,
+    name: String,
+    region: String,
+    mesh: String,
+}
+
+/// A restore that has succeeded.
+struct Finished {
+    restored: Restored,
+    wanted: Restore,
+    /// The repository that was read.
+    url: PathBuf,
+}
+
+pub(super) async fn run(
+    args: RestoreArgs,
+    yes: bool,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let Some(data) = args.data.clone() else {
+        if let Some(kit) = args.repository.kit.as_ref().filter(|_| !args.list) {
+            return Box::pin(member::run(&args, kit, yes, console, environment)).await;
+        }
+        let from = args.repository.url(args.from.as_deref())?;
+        let (url, repository, _) = locate(from, &args.repository, args.group.as_deref(), None, console).await?;
+        return list(&repository, &url, &args.repository, console).await;
+    };
+    recovery::backup::await_data(&data).map_err(|error| Failure::failed(error.to_string()))?;
+    let from = args.repository.url(args.from.as_deref())?.to_owned();
+    let is_repository = from.is_dir() || from.to_string_lossy().contains("://") && !from.exists();
+    if args.repository.key_file.is_none() && args.repository.kit.is_none() && !is_repository {
+        return folder::run_restore(from, (data, args.disk), args.keys, console).await;
     }
-    let is_repository = args.from.is_dir() || args.from.to_string_lossy().contains("://") && !args.from.exists();
-    if let Some(data) = args.data.clone().filter(|_| args.repository.key_file.is_none() && !is_repository) {
-        return folder::run_restore(args.from, (data, args.disk), args.keys, console).await;
-    }
-    let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
     let region = new_region(args.region.as_deref(), environment, None)?;
-    let mesh = reached(&flag(&args.mesh, "mesh"))?;
+    let node = NewNode {
+        keys: args.keys.clone().unwrap_or_else(|| node::keys_beside(&data)),
+        data,
+        disks: args.disk.clone(),
+        name: args.name.clone().unwrap_or_else(|| server::cluster::name_in(&region)),
+        region,
+        mesh: reached(&flag(args.mesh.as_deref().unwrap_or(DEFAULT_MESH), "mesh"))?,
+    };
+    let finished = Box::pin(restore(&args, node, console, environment)).await?;
+    Ok(Report::done(finished.json(), restored_text(&finished, console)))
+}
+
+pub(super) async fn run_list(args: &BackupListArgs, console: Console) -> anyhow::Result<Report> {
+    let from = args.repository.url(args.from.as_deref())?;
+    let (url, repository, _) = locate(from, &args.repository, args.group.as_deref(), None, console).await?;
+    list(&repository, &url, &args.repository, console).await
+}
+
+fn flag(text: &str, name: &'static str) -> Sourced {
+    Sourced { text: text.to_owned(), origin: Origin::Flag(name) }
+}
+
+async fn restore(
+    args: &RestoreArgs,
+    node: NewNode,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Finished> {
     let join = args.join.as_deref().map(|text| flag(text, "join"));
     let token = join.as_ref().map(read_token).transpose()?;
     let has_seal_key = token.is_some() && kms::has_seal_key(environment)?;
     let trust = args.policy.as_deref().map(|path| Trust::read(path, "--trust-file")).transpose()?;
+    let (from, data) = (args.repository.url(args.from.as_deref())?, &node.data);
     let (url, repository, backup) =
-        locate(&args.from, &args.repository, args.group.as_deref(), args.backup.as_deref(), console).await?;
-    let Some(data) = &args.data else { return list(&repository, &url, &args.repository, console).await };
+        locate(from, &args.repository, args.group.as_deref(), args.backup.as_deref(), console).await?;
     // All backups of a repository are of one group, and the restore itself reports a backup that does not open.
     let known = match repository.summary(backup.as_deref()).await {
         Ok(known) => Some(known),
@@ -59,12 +122,12 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
     let wanted = Restore {
         backup,
         policy: policy.or_else(|| trust.as_ref().map(Trust::first)).map(|(_, policy)| policy.clone()),
-        keys: absolute(&args.keys.clone().unwrap_or_else(|| node::keys_beside(data))),
+        keys: absolute(&node.keys),
         data: absolute(data),
-        disks: args.disk.clone(),
-        name: args.name.clone().unwrap_or_else(|| server::cluster::name_in(&region)),
-        region,
-        mesh,
+        disks: node.disks,
+        name: node.name,
+        region: node.region,
+        mesh: node.mesh,
         without_bodies: args.without_bodies,
         replica_above: 0,
         members: args.members,
@@ -77,11 +140,11 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
         restored.map_err(|error| failure(&error, &asked.data, token.as_ref().zip(join.as_ref())))
     };
     let restored = blocking(restore).await??;
-    if let Some(file) = args.repository.store_credentials.as_deref().filter(|_| args.members.is_some()) {
+    if args.members.is_some() {
         let target = source_credentials(&wanted);
-        let copy = || write_private(&target, &files::read_text(file)?);
-        copy()
-            .with_context(|| format!("the backup is restored, but copy {} to {}", file.display(), target.display()))?;
+        keep_credentials(&args.repository, &url, &target).with_context(|| {
+            format!("the backup is restored, but put the repository's credentials in {}", target.display())
+        })?;
     }
     if !files::sealed::has_sealed_keys(&wanted.keys) {
         console.remark(&format!(
@@ -91,20 +154,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
     }
     let remark = part_remark(&restored, known.as_ref().filter(|_| wanted.backup.is_none()));
     remark.iter().for_each(|remark| console.remark(remark));
-    let json = json!({
-        "backup": url.display().to_string(),
-        "data": wanted.data.display().to_string(),
-        "keys": wanted.keys.display().to_string(),
-        "name": wanted.name,
-        "region": wanted.region,
-        "report": restored,
-    });
-    Ok(Report::done(json, restored_text(&restored, &wanted, &url, &console)))
-}
-
-pub(super) async fn run_list(args: &BackupListArgs, console: Console) -> anyhow::Result<Report> {
-    let (url, repository, _) = locate(&args.from, &args.repository, args.group.as_deref(), None, console).await?;
-    list(&repository, &url, &args.repository, console).await
+    Ok(Finished { restored, wanted, url })
 }
 
 /// The URL and the repository to read, and the backup in it. With `--group`, the root's backups say where those are.
@@ -206,13 +256,74 @@ fn source_credentials(wanted: &Restore) -> PathBuf {
     wanted.keys.join("vaults").join(format!("{SOURCE_NAME}.env"))
 }
 
+/// Gives the new node the credentials with which it fetches the large bodies.
+fn keep_credentials(args: &RepositoryArgs, url: &Path, target: &Path) -> anyhow::Result<()> {
+    let text = match (&args.kit, &args.store_credentials) {
+        (Some(file), _) => access::settings(&kit_for(file.read()?, url, args)?),
+        (None, Some(file)) => Some(files::read_text(file)?.as_str().to_owned()),
+        (None, None) => None,
+    };
+    Ok(text.map_or(Ok(()), |text| write_private(target, &text))?)
+}
+
 fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt as _;
     path.parent().map_or(Ok(()), |parent| std::fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
     files::write_private(path, text)
 }
 
-fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Console) -> String {
+impl Finished {
+    fn json(&self) -> Value {
+        json!({
+            "backup": self.url.display().to_string(),
+            "data": self.wanted.data.display().to_string(),
+            "keys": self.wanted.keys.display().to_string(),
+            "name": self.wanted.name,
+            "region": self.wanted.region,
+            "report": self.restored,
+        })
+    }
+
+    /// What the members need in order to fetch the large bodies; empty unless those stay in the repository.
+    fn fetch_text(&self) -> String {
+        let Some(members) = self.wanted.members else { return String::new() };
+        let access = if self.url.to_string_lossy().contains("://") {
+            format!("the repository's credentials, in KEYS/vaults/{SOURCE_NAME}.env or in its environment")
+        } else {
+            format!("the repository at {}", absolute(&self.url).display())
+        };
+        let members = counted(members.into(), "member", "members");
+        let mut text = format!(
+            "\nThe cluster serves reads at once, and fetches the large objects once it has {members}; `entangle status` \
+             shows the progress. Each member needs {access}.\n"
+        );
+        if !self.restored.is_locked {
+            text.push_str("The repository cannot be locked. Suspend `backup --keep` there until the restore ends.\n");
+        }
+        text
+    }
+
+    /// The flags that name the new node's directories.
+    fn directory_flags(&self) -> String {
+        let [data, keys] = [&self.wanted.data, &self.wanted.keys].map(|path| quoted(&path.display().to_string()));
+        format!("--data {data} --keys {keys}")
+    }
+}
+
+fn restored_text(finished: &Finished, console: Console) -> String {
+    let mut text = summary_text(finished, console);
+    text.push_str(&format!("\n  entangle serve {}\n{}", finished.directory_flags(), finished.fetch_text()));
+    if finished.restored.group == GroupId::ROOT.0 {
+        text.push_str(&format!("\n{REPEAT_REVOCATIONS}\n"));
+    }
+    if finished.restored.quarantined {
+        text.push_str(&format!("\n{QUARANTINED}\n"));
+    }
+    text + &group_commands(finished)
+}
+
+/// What was restored, and what was not.
+fn summary_text(Finished { restored, wanted, .. }: &Finished, console: Console) -> String {
     let (style, mut rows) = (console.style, describe(&restored.backup));
     if restored.resumed {
         rows.push(("resumed", format!("this run downloaded {}", bytes(restored.downloaded_bytes))));
@@ -253,41 +364,20 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
             directory.display()
         ));
     }
-    let [data, keys] = [&wanted.data, &wanted.keys].map(|path| quoted(&path.display().to_string()));
-    text.push_str(&format!("\n  entangle serve --data {data} --keys {keys}\n"));
-    if let Some(members) = wanted.members {
-        let access = if url.to_string_lossy().contains("://") {
-            format!("the repository's credentials, in KEYS/vaults/{SOURCE_NAME}.env or in its environment")
-        } else {
-            format!("the repository at {}", absolute(url).display())
-        };
-        let members = counted(members.into(), "member", "members");
-        text.push_str(&format!(
-            "\nThe cluster serves reads at once, and fetches the large objects once it has {members}; `entangle status` \
-             shows the progress. Each member needs {access}.\n"
-        ));
-        if !restored.is_locked {
-            text.push_str("The repository cannot be locked. Suspend `backup --keep` there until the restore ends.\n");
-        }
+    text
+}
+
+/// How to restore the other groups; empty if there are none.
+fn group_commands(finished: &Finished) -> String {
+    let groups = &finished.restored.backup.other_groups;
+    if groups.is_empty() {
+        return String::new();
     }
-    if restored.group == GroupId::ROOT.0 {
-        text.push_str(
-            "\nAccess keys, roles and bucket settings are those of the backup. Repeat later revocations and \
-             changes before clients connect.\n",
-        );
-    }
-    if restored.quarantined {
-        text.push_str(&format!("\n{QUARANTINED}\n"));
-    }
-    if !restored.backup.other_groups.is_empty() {
-        text.push_str(&format!(
-            "\nThen restore each group that is lost too, with a new token from this node:\n\n  entangle cluster token \
-             --data {data} --keys {keys} > token\n"
-        ));
-    }
-    for group in &restored.backup.other_groups {
-        text.push_str(&format!("  entangle restore --group {} --join @token …\n", group.name));
-    }
+    let mut text = format!(
+        "\nThen restore each group that is lost too, with a new token from this node:\n\n  entangle cluster token {} > token\n",
+        finished.directory_flags()
+    );
+    text.extend(groups.iter().map(|group| format!("  entangle restore --group {} --join @token …\n", group.name)));
     text
 }
 

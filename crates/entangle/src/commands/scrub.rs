@@ -136,7 +136,7 @@ async fn repair(
         (total.failed, total.offering) = (round.failed, round.offering);
     }
     if args.accept_loss {
-        if args.from.is_some() && scrub.objects.len() >= NAMED_MAX {
+        if searches_backups(args) && scrub.objects.len() >= NAMED_MAX {
             return Err(Failure::new(
                 Exit::Unverified,
                 "no loss was accepted: 10,000 or more remain, and the backups were searched only for the first 10,000. \
@@ -162,7 +162,7 @@ async fn repair(
         report.text.insert_str(0, &took(total.from_groups, "other groups"));
         report.json["from_groups"] = total.from_groups.into();
     }
-    if args.from.is_some() && before.is_some() {
+    if searches_backups(args) && before.is_some() {
         report.text.insert_str(0, &took(total.from_backups, "the backups"));
         report.json["from_backups"] = total.from_backups.into();
     }
@@ -195,6 +195,10 @@ async fn follow(remote: &Remote, mut scrub: Parsed<Scrub>, console: Console) -> 
     Ok(scrub)
 }
 
+fn searches_backups(args: &ScrubArgs) -> bool {
+    args.from.is_some() || args.repository.kit.is_some()
+}
+
 fn exit_of(scrub: &Scrub) -> Exit {
     let report = &scrub.report;
     match (report.lost, report.unavailable + report.under_replicated + report.restoring.unwrap_or(0)) {
@@ -214,7 +218,8 @@ async fn report(
 ) -> Report {
     let (exit, hidden) = (exit_of(&scrub), hidden_copies(remote, &scrub).await);
     let unsearched = if scrub.objects.is_empty() { &[][..] } else { &searched.failed[..] };
-    let mut text = describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub, args.from.is_some());
+    let mut text =
+        describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub, searches_backups(args));
     text.extend(unsearched.iter().map(|place| format!("\nNot searched for copies: {}.", escaped(place))));
     if !searched.offering.is_empty() {
         text += &format!(
@@ -248,7 +253,7 @@ fn advice(scrub: &Scrub, has_tried_backups: bool) -> String {
         ),
         (
             !scrub.objects.is_empty() && !has_tried_backups,
-            "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`.",
+            "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`, or with `--kit FILE`.",
         ),
         (
             scrub.objects.iter().any(is_ledger_loss),

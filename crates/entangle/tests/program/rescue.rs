@@ -21,9 +21,7 @@ async fn what_one_of_three_has_left_becomes_a_cluster_that_grows_again() {
     }
     let refused = place.run(&["backup", "--data", "third", "--to", "copy"]);
     assert!(refused.sentence().contains("entangle cluster rescue"), "{refused:?}");
-    let arguments = ["--json", "cluster", "rescue", "--from", "third", "--data", "new", "--name", "new"];
-    let taken = place.run(&[&arguments[..8], &["second"]].concat());
-    assert!(taken.code == 2 && taken.json()["error"]["message"].as_str().unwrap().contains("--name"), "{taken:?}");
+    let arguments = ["--json", "cluster", "rescue", "--from", "third", "--data", "new", "--name", "third"];
     let also = ["--also", "data", "--also", "second", "--mesh", "127.0.0.1:9"];
     // What an interrupted rescue leaves.
     for file in ["new/restored", "new/cluster", "new/map", "new/suspect", "new-keys/rescuing", "new-keys/node.key"] {

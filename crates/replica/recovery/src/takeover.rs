@@ -40,9 +40,6 @@ pub(crate) struct Successor<'a> {
 /// Why a group does not admit the node that is to take it over.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeRefused {
-    /// An earlier node had its name.
-    #[error("node {0} of the cluster had the name {1}; choose another name with --name")]
-    Name(ReplicaId, String),
     /// It is outside these regions.
     #[error("the group is held to {0}; name one of these regions with --region")]
     Region(String),
@@ -128,7 +125,7 @@ fn admit(
     let replica = next_replica(numbers.max().unwrap_or_default(), above, has_groups)
         .ok_or_else(|| TakeoverError::state("no node numbers are left"))?;
     let regions = standing.and_then(|row| row.profile).map(|profile| profile.regions).unwrap_or_default();
-    let node = check_node(node(replica), &known, &regions)?;
+    let node = check_node(node(replica), &regions)?;
 
     // A node that had joined and was no member belongs to the source. Without an address it is not dialed.
     let waiting =
@@ -157,10 +154,8 @@ fn next_replica(highest: ReplicaId, above: ReplicaId, has_groups: bool) -> Optio
     highest.max(above).0.checked_add(step).map(ReplicaId).filter(|next| GroupId::of(*next) == GroupId::of(highest))
 }
 
-fn check_node(mut node: PutNode, known: &[PutNode], regions: &[String]) -> Result<PutNode, NodeRefused> {
-    if let Some(taken) = known.iter().find(|known| known.label == node.label) {
-        return Err(NodeRefused::Name(taken.member.replica, node.label));
-    }
+/// The node may have the name of an earlier one, as after the replacement of a member: the name then means the newest.
+fn check_node(mut node: PutNode, regions: &[String]) -> Result<PutNode, NodeRefused> {
     // The node of a drill or a salvage has no region, and never serves.
     if node.region.is_empty() {
         regions.last().map_or("unknown", String::as_str).clone_into(&mut node.region);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::backups::DrillReport;
 use recovery::repository::{BucketCount, Drilled, Summary, Unreadable};
 use serde::Serialize;
 use serde_json::json;
@@ -68,6 +69,18 @@ impl Findings {
             "duration_ms": u64::try_from(self.duration.as_millis()).unwrap_or(u64::MAX),
         });
         Report { exit, json, text: format!("{head}\n\n{}", columns(style, &rows)) }
+    }
+
+    /// For the cluster's record, which monitors can read. So it names no object.
+    pub(super) fn record(&self) -> DrillReport {
+        let failed = self.groups.iter().find(|group| group.exit != Exit::Done);
+        let error = failed.map(|group| format!("the group {} was not restored in full", group.name));
+        DrillReport {
+            cluster: self.backup.cluster.clone(),
+            backup: self.backup.id.clone(),
+            duration_ms: u64::try_from(self.duration.as_millis()).unwrap_or(u64::MAX),
+            error: error.or_else(|| self.is_too_old.then(|| "the backup is older than --max-age".to_owned())),
+        }
     }
 }
 

@@ -1,14 +1,16 @@
 //! `entangle drill`: restores each group of a backup in turn, and deletes the copy. It contacts nothing but the repositories and
-//! the key service.
+//! the key service, and with `--report` the cluster.
 
 mod findings;
 mod scratch;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use node::kms::KeyService;
 use recovery::repository::{self, Drilled, GroupBackup, Repository, Routes, Scope, Summary};
+use serde_json::json;
 use types::GroupId;
 use types::groups::ROOT_NAME;
 
@@ -22,6 +24,7 @@ use crate::cli::DrillArgs;
 use crate::console::{Console, Report};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
+use crate::remote::Remote;
 use crate::settings::{self, Environment};
 use crate::signals::Shutdown;
 use crate::when;
@@ -30,15 +33,20 @@ pub(super) async fn run(args: &DrillArgs, console: Console, environment: &Enviro
     let began = Instant::now();
     let trust = args.policy.as_deref().map(|path| Trust::read(path, "--trust-file")).transpose()?;
     let service = settings::kms::service(environment)?;
-    let repository = open(&args.from, &args.repository, false, console)?;
+    let remote = args.report.then(|| Remote::open(&args.remote, environment)).transpose()?;
+    let from = args.repository.url(args.from.as_deref())?;
+    let repository = open(from, &args.repository, false, console)?;
     let backup = repository.summary(args.backup.as_deref()).await?;
     args.groups.check(backup.other_groups.iter().map(|group| (group.id, group.name.as_str())))?;
     let age = Duration::from_millis(when::now_ms().saturating_sub(backup.created_ms));
     let is_whole = backup.group == GroupId::ROOT.0 && backup.scope != Some(Scope::Group);
+    if args.report && !is_whole {
+        return Err(Failure::usage("--report needs a backup of the whole cluster, and this is of one group").into());
+    }
 
     let mut shutdown = Shutdown::listen()?;
     let scratch = Scratch::create(&absolute(&args.scratch))?;
-    let drill = Drill { args, backup: &backup, trust, service, scratch: &scratch, console };
+    let drill = Drill { args, from, backup: &backup, trust, service, scratch: &scratch, console };
     let ended = tokio::select! {
         groups = Box::pin(drill.all_groups(repository, is_whole)) => Ok(groups),
         signal = shutdown.next() => Err(signal),
@@ -52,12 +60,25 @@ pub(super) async fn run(args: &DrillArgs, console: Console, environment: &Enviro
     });
     removed?;
     let is_too_old = args.max_age.is_some_and(|max| age > max);
-    Ok(Findings { backup, is_whole, is_too_old, groups, duration: began.elapsed() }.report(console))
+    let findings = Findings { backup, is_whole, is_too_old, groups, duration: began.elapsed() };
+    let mut report = findings.report(console);
+    if let Some(remote) = remote {
+        let record = findings.record();
+        let failure = remote.request(|api| api.record_drill(&record)).await.err();
+        report.json["reported"] = json!(failure.is_none());
+        if let Some(Failure { exit, sentence }) = failure {
+            report.exit = report.exit.or_worse(exit);
+            report.text += &format!("\n{} {sentence}\n", console.style.bad("The cluster has not recorded the drill:"));
+            report.json["report_error"] = json!(sentence);
+        }
+    }
+    Ok(report)
 }
 
 struct Drill<'a> {
     args: &'a DrillArgs,
-    /// The one at `--from`.
+    from: &'a Path,
+    /// The one at `from`.
     backup: &'a Summary,
     trust: Option<Trust>,
     service: Option<KeyService>,
@@ -98,7 +119,7 @@ impl Drill<'_> {
             || Failure::new(Exit::Unverified, "this group failed when the backup was taken; take a new backup");
         let backup = part.backup.clone().ok_or_else(failed)?;
         let flags = (&self.args.repository, &self.args.groups);
-        let (_, repository) = open_group(&self.args.from, part, flags, false, self.console)?;
+        let (_, repository) = open_group(self.from, part, flags, false, self.console)?;
         self.group(part.id, repository, backup, routes).await
     }
 

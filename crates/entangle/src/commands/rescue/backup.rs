@@ -31,12 +31,12 @@ impl NewestBackup {
         from_keys: &Path,
         console: Console,
     ) -> anyhow::Result<Option<Self>> {
-        let Some(root) = &args.repository else {
+        let Some(root) = args.access.optional_url(args.repository.as_deref())? else {
             let unused = args.access.key_file.as_ref();
             return unused.map_or(Ok(None), |_| Err(Failure::usage("--key-file needs --repository").into()));
         };
         let config = server::cluster::stored_group(from_keys)?;
-        let (mut url, mut repository) = (root.clone(), open(root, &args.access, false, console)?);
+        let (mut url, mut repository) = (root.to_owned(), open(root, &args.access, false, console)?);
         let (mut newest, group) = (repository.summary(None).await?, config.group().0);
         if newest.group != group {
             let backups = repository.list().await?.0;

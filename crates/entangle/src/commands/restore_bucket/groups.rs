@@ -55,7 +55,8 @@ pub(super) async fn add_all(
             }
             others.has_substitute = true;
         }
-        let (_, repository) = open_group(&args.from, record, (&args.repository, &args.groups), false, console)?;
+        let root = args.repository.url(args.from.as_deref())?;
+        let (_, repository) = open_group(root, record, (&args.repository, &args.groups), false, console)?;
         let added =
             source.add_group(group, &repository, record.backup.as_deref(), crate::commands::backup::spool()?).await?;
         match added {

@@ -30,7 +30,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let (bucket, prefix, into) = names(args)?;
     crate::remote::refuse_group(&args.remote)?;
-    let repository = open(&args.from, &args.repository, false, console)?;
+    let repository = open(args.repository.url(args.from.as_deref())?, &args.repository, false, console)?;
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
     let failure = |error| failure(&remote, &error);
     let display = Display::new(console);

@@ -36,7 +36,7 @@ impl<'a> Copies<'a> {
     /// A wrong URL or key fails here, before the scrub.
     pub(super) async fn open(args: &'a ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Self> {
         let mut root = None;
-        if let Some(url) = args.from.as_deref() {
+        if let Some(url) = args.repository.optional_url(args.from.as_deref())? {
             let repository = backup::open(url, &args.repository, false, console)?;
             repository.summary(None).await?;
             root = Some((url, repository));

@@ -46,6 +46,18 @@ impl Repository {
         key: BackupKey,
         create: bool,
     ) -> Result<Self, RepositoryError> {
+        let read = |path: &Path| files::read_text(path).map_err(|error| RepositoryError::Io(path.to_owned(), error));
+        let text = credentials.map(read).transpose()?;
+        Self::open_with(url, (endpoint, text.as_deref().map(String::as_str)), key, create)
+    }
+
+    /// Like [`Repository::open`], with the text of a credentials file.
+    pub fn open_with(
+        url: &str,
+        (endpoint, credentials): (Option<&str>, Option<&str>),
+        key: BackupKey,
+        create: bool,
+    ) -> Result<Self, RepositoryError> {
         let mut url = url.strip_prefix("file://").unwrap_or(url).to_owned();
         if !url.contains("://") {
             let path = std::path::absolute(&url).map_err(|error| RepositoryError::Io(url.into(), error))?;
@@ -55,10 +67,7 @@ impl Repository {
             url = path.to_string_lossy().into_owned();
         }
         let settings = match credentials {
-            Some(path) => {
-                let text = files::read_text(path).map_err(|error| RepositoryError::Io(path.to_owned(), error))?;
-                Settings::parse(&text).map_err(RepositoryError::Location)?
-            }
+            Some(text) => Settings::parse(text).map_err(RepositoryError::Location)?,
             None => Settings::from_environment(),
         };
         let settings = settings.without_request_timeout();

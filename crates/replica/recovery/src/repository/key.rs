@@ -26,7 +26,8 @@ impl BackupKey {
         read.and_then(|_| Self::parse(&bytes)).map_err(|error| RepositoryError::KeyFile(path.to_owned(), error))
     }
 
-    fn parse(bytes: &[u8]) -> io::Result<Self> {
+    /// The key in the bytes of a key file.
+    pub fn parse(bytes: &[u8]) -> io::Result<Self> {
         let text = files::decode(bytes);
         // Random bytes may begin like UTF-16, but hardly ever decode to ASCII.
         let is_text = str::from_utf8(bytes).is_ok() || text.is_ascii();

@@ -109,6 +109,9 @@ pub struct Restored {
     /// The oldest access key with permanent administrator rights.
     #[serde(skip)]
     pub administrator: Option<(String, Secret)>,
+    /// The source's trust file when the backup was taken, which verifies its receipts.
+    #[serde(skip)]
+    pub source_policy: String,
 }
 
 /// A verified restore on which no node can start yet. The caller may add files to the keys directory.
@@ -282,6 +285,7 @@ fn assemble(
         genesis: query::genesis(rows)?.ok_or_else(|| unverified("it has no genesis"))?.genesis,
         nodes: query::nodes(rows)?.into_iter().map(|row| row.node).collect(),
         administrator: administrator(rows, &keys)?,
+        source_policy: snapshot.policy.clone(),
     };
     drop(stored);
 
