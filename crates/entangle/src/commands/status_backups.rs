@@ -53,7 +53,7 @@ fn describe(backups: &Backups, file: Option<&ClusterFile>) -> BackupStatus {
         None => "no drill yet".to_owned(),
     };
     let kit = KitState::of(backups, file);
-    let kit_note = if matches!(kit, KitState::Current { .. }) { "; the kit is current" } else { "" };
+    let kit_note = if let KitState::Current { id, .. } = &kit { format!("; kit {id}") } else { String::new() };
     let row = format!("every {} to {}; {drill}{kit_note}", when::argument(schedule.every_s), escaped(&schedule.to));
     let suspended = backups.suspended.iter().map(|reason| format!("the scheduled backups do not run: {reason}"));
     let undone = [&backups.backup, &backups.verification, &backups.drill].into_iter().filter_map(|task| {

@@ -95,7 +95,7 @@ impl OwnPort {
 }
 
 /// The IP addresses of `host:port`, at least one; or why there are none.
-pub(in crate::commands) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
+pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
     let found = timeout(LOOKUP_TIMEOUT, lookup_host(address)).await.ok().and_then(Result::ok);
     let found: Vec<SocketAddr> = found.into_iter().flatten().take(ADDRESSES_MAX).collect();
     if found.is_empty() { Err("its name does not resolve".to_owned()) } else { Ok(found) }
