@@ -11,6 +11,9 @@ export async function open(page, url) {
     await page.route("**/console/assets/**", (route) =>
       route.fulfill({ path: `console/${route.request().url().split("/assets/")[1]}` }),
     );
+    await page.route("**/console/docs/**", (route) =>
+      route.fulfill({ path: join(process.env.REPOSITORY, route.request().url().split("/console/")[1]) }),
+    );
   }
   await page.goto(url);
 }

@@ -5,6 +5,7 @@ import { createHash, createHmac } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -155,5 +156,13 @@ export async function freeUdpAddress() {
   await once(socket, "listening");
   const { port } = socket.address();
   socket.close();
+  return `127.0.0.1:${port}`;
+}
+
+export async function freeTcpAddress() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
   return `127.0.0.1:${port}`;
 }

@@ -228,19 +228,14 @@ test("changes the settings of a bucket", async () => {
   await button("Edit inline limit").click();
   await submit("Save", { "Size in KiB": "4" });
   await expect(page.locator(".setting", { hasText: "New objects up to this size" })).toContainText("4.0 KiB");
-  for (const [title, result] of [
-    ["Bucket policy", "Public"],
-    ["CORS rules", "1 rule"],
-  ]) {
-    await button(`Edit ${title}`).click();
-    const editor = dialog().getByRole("textbox");
-    await editor.fill(await editor.getAttribute("placeholder"));
-    await submit("Save");
-    await expect(setting(title)).toContainText(result);
-    // The stored document is accepted as it is shown.
-    await button(`Edit ${title}`).click();
-    await submit("Save");
-  }
+  await button("Edit Bucket policy").click();
+  const editor = dialog().getByRole("textbox");
+  await editor.fill(await editor.getAttribute("placeholder"));
+  await submit("Save");
+  await expect(setting("Bucket policy")).toContainText("Public");
+  // The stored document is accepted as it is shown.
+  await button("Edit Bucket policy").click();
+  await submit("Save");
   await button("Edit Bucket policy").click();
   await submit("Save", { JSON: "" });
   await submit("Remove");
@@ -260,12 +255,12 @@ test("adds, drains and removes a disk", async () => {
   await button("Add a disk").click();
   await submit("Test and add", { Path: path });
   await expect(row(path)).toContainText("Online");
-  await button(`Drain ${path}`).click();
+  await button(`Drain ${path} of node-1`).click();
   await submit("Drain", confirmed);
   await expect(row(path)).toContainText("Drained");
-  await button(`Remove ${path}`).click();
+  await button(`Remove ${path} of node-1`).click();
   await submit("Remove", confirmed);
-  await expect(page.getByText("No disks")).toBeVisible();
+  await expect(row("node-1")).toContainText("Data directory, with large objects");
 });
 
 test("manages vaults, scrubs, roles, gateways and the autopilot", async () => {
@@ -330,6 +325,7 @@ for (const [colorScheme, width] of [
       "/names",
       "/photos?versions=1",
       "/names/changes",
+      "/names/uploads",
       "/names/settings",
       "/names/settings/lifecycle",
       "/names/settings/notification",
@@ -337,6 +333,10 @@ for (const [colorScheme, width] of [
     ];
     for (const address of [
       "overview",
+      "connect",
+      "backups",
+      "runbooks",
+      "audit",
       "proofs",
       "autopilot",
       "members",
@@ -380,8 +380,9 @@ test("a limited key sees its limits, and loses its session with the key", async 
   await signIn(page, cluster.nodes[0].console, { access_key: "viewer", secret_key });
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
     "Buckets",
-    "Proofs",
+    "Connect an application",
     "Access",
+    "Proofs",
   ]);
   await expect(page.locator("tbody tr")).toHaveText([/^photos/]);
   await link("photos").click();
@@ -416,6 +417,7 @@ test("shows the version, free space and clock offset of every member", async () 
 
 test("shows the jobs of this member", async () => {
   await visit(page, "jobs");
+  await link("node-1").click();
   const repair = page.getByRole("row").filter({ has: page.getByText("repair", { exact: true }) });
   await expect(repair).toContainText(/Idle|Running/);
   await expect(page.getByText("On duty: node-1")).toBeVisible();

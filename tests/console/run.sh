@@ -5,12 +5,12 @@
 #   run.sh format              rewrites the sources with Prettier
 #   run.sh ARGUMENT...         for `playwright test`: the names of the files *.spec.js
 #
-# NODE_BINARY names the binary; the default is that of `cargo build --release`. Needs Node.js 20 and Debian's apt.
+# NODE_BINARY names the binary; the default is that of `cargo build --release`. Needs Node.js 26, Python and Debian's apt.
 set -euo pipefail
 REPOSITORY=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 NODE_BINARY=$(realpath -m "${NODE_BINARY:-${CARGO_TARGET_DIR:-$REPOSITORY/target}/release/entangle}")
 tools=${CONSOLE_TOOLS_DIR:-$HOME/.cache/entangle-console}
-export REPOSITORY NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$tools/node_modules/.bin:$tools/prometheus/usr/bin:$PATH
+export REPOSITORY NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$tools/node_modules/.bin:$tools/python/bin:$tools/prometheus/usr/bin:$PATH
 mkdir -p "$tools"
 cd "$tools"
 
@@ -40,9 +40,15 @@ esac
 
 as_root=()
 if ((EUID != 0)); then as_root=(sudo); fi
-if [[ ! -x ${CHROMIUM:-/usr/bin/chromium} ]]; then
+if [[ ! -x ${CHROMIUM:-/usr/bin/chromium} ]] || ! command -v rclone >/dev/null; then
     "${as_root[@]}" apt-get update -qq
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-inter </dev/null
+    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-inter rclone </dev/null
+fi
+if ! cmp -s requirements.txt "$tools/python/installed.txt"; then
+    rm -rf "$tools/python"
+    python3 -m venv "$tools/python"
+    "$tools/python/bin/pip" install --quiet --requirement requirements.txt </dev/null
+    cp requirements.txt "$tools/python/installed.txt"
 fi
 if ! command -v promtool >/dev/null; then
     # Unpacked and not installed, because the package would start a service.

@@ -18,6 +18,14 @@ const PAGES = {
   object: `buckets/documents/object?key=${REPORT}`,
   changes: "buckets/telemetry/changes",
   settings: "buckets/documents/settings",
+  cors: "buckets/documents/settings/cors",
+  uploads: "buckets/documents/uploads",
+  connect: "connect?bucket=documents",
+  events: "events",
+  groups: "groups",
+  backups: "backups",
+  runbook: "runbooks/lost-disk",
+  audit: "audit",
   proofs: "proofs",
   autopilot: "autopilot",
   members: "members",
@@ -54,6 +62,7 @@ async function populate() {
   await Promise.all(
     files.map((name, index) => cluster.put("documents", `reports/2026/${name}`, randomBytes(900 * 3 ** index))),
   );
+  await cluster.request("POST", "/documents/videos/all-hands.mp4", { query: "uploads=" });
   await cluster.put("app-config", "flags/web.json", "{}");
   await cluster.native("POST", "keys", {
     access_key: "ingest",

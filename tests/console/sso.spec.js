@@ -72,7 +72,7 @@ test("a person sees only the buckets of their role, and the logs name them", asy
   await expect(page.getByRole("link", { name: "drafts" })).toBeVisible();
   await expect(page.getByText("payroll")).toHaveCount(0);
   await expect(page.locator(".who")).toHaveText("ada@example.orgRole design");
-  await expect(menu(page).getByRole("link")).toHaveText(["Buckets", "Proofs", "Access"]);
+  await expect(menu(page).getByRole("link")).toHaveText(["Buckets", "Connect an application", "Access", "Proofs"]);
   await expect(button(page, "Switch role")).toHaveCount(0);
   await page.reload();
   await visit(page, "buckets/drafts");

@@ -32,8 +32,8 @@ test("browses a site that was configured in the console", async ({ page }) => {
   }
   await signIn(page, node.console, ADMIN);
   await visit(page, "buckets/docs/settings");
-  await page.getByRole("button", { name: "Edit Website configuration" }).click();
-  await page.getByLabel("XML").fill(CONFIGURATION);
+  await page.getByRole("button", { name: "XML of the website" }).click();
+  await page.getByLabel("XML", { exact: true }).fill(CONFIGURATION);
   await page.getByRole("button", { name: "Save" }).click();
   await expect(page.getByText("Index document index.html")).toBeVisible();
 

@@ -17,9 +17,15 @@ export const GROUP_LAG_MS_MAX = 30_000;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 
-/** @typedef {{ tone: "warn" | "bad", title: string, advice: string, unknown?: boolean }} Problem */
+/** @typedef {{ tone: "warn" | "bad", title: string, advice: string, page: string, unknown?: boolean }} Problem */
 /** @typedef {MeshNode & { up: boolean, own: boolean, arbiter: boolean }} Member */
 /** @typedef {{ from: Member, to: Member, state: "direct" | "relayed" | "down", via?: Member, link?: MeshLink }} Pair */
+
+/**
+ * A member's response, or why there is none.
+ * @template T
+ * @typedef {{ member: Member, value?: T, trouble?: string }} Reply
+ */
 
 /** @type {Promise<Status>} */
 let latest;
@@ -97,6 +103,24 @@ export async function atMember({ group }, { replica, up }, method, route, { body
 }
 
 /**
+ * Reads a route at all members at once. One that hangs delays the result by a few seconds at most.
+ * @template T
+ * @param {Status} status
+ * @param {string} route
+ * @param {AbortSignal} signal
+ * @returns {Promise<Reply<T>[]>}
+ */
+export function askMembers(status, route, signal) {
+  const options = { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) };
+  const ask = (/** @type {Member} */ member) =>
+    atMember(status, member, "GET", route, options).then(
+      (value) => ({ member, value }),
+      (error) => ({ member, trouble: error.status === 0 ? "This member does not respond." : error.message }),
+    );
+  return Promise.all(membersOf(status).map(ask));
+}
+
+/**
  * @param {Status} status
  * @returns {Member[]}
  */
@@ -163,9 +187,8 @@ export function stalledDiskOf(replica) {
 export function problemsOf(status) {
   /** @type {Problem[]} */
   const problems = [];
-  /** @type {(tone: Problem["tone"], title: string, advice: string, page?: string) => void} */
-  const add = (tone, title, advice, page = "troubleshooting") =>
-    problems.push({ tone, title, advice: `${advice.replace(/\.$/, "")}; see docs/${page}.md.` });
+  /** @type {(tone: Problem["tone"], title: string, advice: string, page: string) => void} */
+  const add = (tone, title, advice, page) => problems.push({ tone, title, advice, page: pathOf(page) });
   const { health, space, mesh } = status;
   const members = membersOf(status);
   const stalled = members.filter(({ replica }) => stalledDiskOf(replica));
@@ -181,7 +204,12 @@ export function problemsOf(status) {
       : "Start the other members or repair the network. If they are lost for good, rebuild the cluster with “entangle cluster rescue”.";
     if (hasQuorum && isFull(status, status.replica)) advice = "Enlarge the volume of its data directory.";
     if (status.clock.wrong) advice = "Correct its clock. It then resumes by itself.";
-    add("bad", `This node refuses requests: ${status.reason}`, advice, hasQuorum ? undefined : "runbooks/lost-quorum");
+    add(
+      "bad",
+      `This node refuses requests: ${status.reason}`,
+      advice,
+      hasQuorum ? "#requests-fail-with-503" : "runbooks/lost-quorum",
+    );
   }
   if (status.quarantined) {
     add(
@@ -203,15 +231,20 @@ export function problemsOf(status) {
     const report = activity.members.find((report) => report.replica === replica);
     if (!report) continue;
     if (Math.abs(report.clock_offset_ms ?? 0) > CLOCK_OFFSET_MS_MAX)
-      add("warn", `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`, "Check NTP on that machine.");
+      add(
+        "warn",
+        `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`,
+        "Check NTP on that machine.",
+        "#entangleclockoffset",
+      );
     else if (report.reason && !own && !stalledDiskOf(replica))
-      add("warn", `${name} is not ready`, `It reports: ${report.reason}`);
+      add("warn", `${name} is not ready`, `It reports: ${report.reason}`, "#requests-fail-with-503");
     const bodyDisks = Object.entries(report.disk_states ?? {}).filter(([, state]) => state !== "stalled");
     for (const [path, state] of own ? [] : bodyDisks)
       add(
         "warn",
         `The disk ${path} of ${name} is ${state}`,
-        "Open Storage in the console of that member.",
+        "It gets no new objects. Add or replace a disk under Storage.",
         "runbooks/lost-disk",
       );
     if (report.disk_free < 2 * report.disk_reserve && !own && !isFull(status, replica)) {
@@ -226,14 +259,16 @@ export function problemsOf(status) {
   }
   for (const { from, to, via, state, link } of pairsOf(members).filter(({ from, to }) => from.up && to.up)) {
     const advice = "Check the network between them, including their mesh ports (UDP and TCP).";
-    if (state === "down") add("warn", `${from.name} and ${to.name} have no link`, advice);
-    if (state === "relayed") add("warn", `${from.name} reaches ${to.name} through ${via?.name ?? "a relay"}`, advice);
+    const page = "#entanglelinkrelayed";
+    if (state === "down") add("warn", `${from.name} and ${to.name} have no link`, advice, page);
+    if (state === "relayed")
+      add("warn", `${from.name} reaches ${to.name} through ${via?.name ?? "a relay"}`, advice, page);
     if (state === "direct" && link?.transport === "tcp") {
       const cause =
         link.udp_fault === "small_mtu"
           ? "The path drops UDP datagrams of 1,200 bytes. Raise its MTU to at least 1,280 bytes."
           : "UDP is blocked. Open their mesh ports for UDP in both directions.";
-      add("warn", `${from.name} reaches ${to.name} over TCP`, cause);
+      add("warn", `${from.name} reaches ${to.name} over TCP`, cause, "#warnings");
     }
   }
   for (const { name } of members.filter(({ replica }) => isFull(status, replica)))
@@ -241,7 +276,12 @@ export function problemsOf(status) {
   for (const { full_in_seconds, first_full } of status.group_space ?? []) {
     if (full_in_seconds && full_in_seconds < FULL_IN_S_MIN) {
       const title = `${first_full} will be full in about ${duration(full_in_seconds)}`;
-      add("warn", title, "That assumes the growth of the last day. Add space or delete objects.", "disks");
+      add(
+        "warn",
+        title,
+        "That assumes the growth of the last day. Add space or delete objects.",
+        "#entanglegroupfillingup",
+      );
     }
   }
   if (space.disk_free < 2 * space.disk_reserve && !isFull(status, status.replica)) {
@@ -273,6 +313,7 @@ export function problemsOf(status) {
       "warn",
       `${counted(short, "object")} with too few copies`,
       "Repair copies them by itself. Check members and vaults if this lasts.",
+      "#entangleobjectsatrisk",
     );
   for (const { path, state } of (health.disks ?? []).filter(({ state }) => state !== "online"))
     add(
@@ -286,13 +327,16 @@ export function problemsOf(status) {
       "warn",
       `The vault ${vault.name} is failing`,
       `Check its service and credentials. The error is: ${vault.trouble}`,
+      "#entanglevaultfailing",
     );
   }
   problems.push(...groupProblems(status, problems));
   for (const { name, trouble, lag_ms } of status.targets ?? []) {
-    if (trouble) add("warn", `The notification target ${name} is failing`, `Its events wait. The error is: ${trouble}`);
+    const page = "#entanglenotificationsbehind";
+    if (trouble)
+      add("warn", `The notification target ${name} is failing`, `Its events wait. The error is: ${trouble}`, page);
     else if (lag_ms > TARGET_LAG_MS_MAX)
-      add("warn", `The notification target ${name} is behind`, "Check whether it keeps up, under Events.");
+      add("warn", `The notification target ${name} is behind`, "Check whether it keeps up, under Events.", page);
   }
   const silence_ms = status.groups?.root_contact_age_ms ?? 0;
   if (silence_ms > GROUP_LAG_MS_MAX) {
@@ -315,7 +359,12 @@ export function problemsOf(status) {
       );
     }
     if (orphans)
-      add("warn", `The group ${group.name} holds ${counted(orphans, "orphaned bucket")}`, "Review them under Groups.");
+      add(
+        "warn",
+        `The group ${group.name} holds ${counted(orphans, "orphaned bucket")}`,
+        "Review them under Groups.",
+        "runbooks/lost-group",
+      );
   }
   for (const witness of status.witnesses) {
     if (witness.contradicted)
@@ -323,22 +372,37 @@ export function problemsOf(status) {
         "bad",
         `${witness.name} has seen a different ledger`,
         "Keep all data directories, and run “entangle ledger verify”.",
+        "#entanglewitnesscontradiction",
       );
     else if (witness.trouble)
-      add("warn", `The witness ${witness.name} does not cosign`, `Check it and its policy file: ${witness.trouble}`);
+      add(
+        "warn",
+        `The witness ${witness.name} does not cosign`,
+        `Check it and its policy file: ${witness.trouble}`,
+        "#entanglewitnessnotcosigning",
+      );
   }
   if (mesh && mesh.certificate_days_left < 14) {
     add(
       "warn",
       `The mesh certificate expires in ${counted(mesh.certificate_days_left, "day")}`,
       "Check that authority.key is in the keys directory, and restart the node.",
+      "#entanglecertificateexpiring",
     );
   }
   const backup_ms = health.cluster?.last_backup_ms;
   if (backup_ms && Date.now() - backup_ms > BACKUP_AGE_MS_MAX)
-    add("warn", `The last backup was taken ${ago(backup_ms)}`, "Check the job that runs “entangle backup”.");
+    add(
+      "warn",
+      `The last backup was taken ${ago(backup_ms)}`,
+      "Check its schedule under Backups.",
+      "#entanglebackupold",
+    );
   return problems.sort((a, b) => a.tone.localeCompare(b.tone));
 }
+
+/** @param {string} page A runbook, or a section of the runbooks' index. */
+const pathOf = (page) => (page.startsWith("#") ? `docs/troubleshooting.md${page}` : `docs/${page}.md`);
 
 /**
  * Every group that the node does not call healthy. Its own is left out if `shown` already explains its state.
@@ -348,7 +412,10 @@ export function problemsOf(status) {
  */
 function groupProblems({ health, group }, shown) {
   const groups = health.cluster?.groups;
-  if (!groups) return [{ tone: "warn", title: "The health is unknown", advice: "Upgrade this group.", unknown: true }];
+  if (!groups) {
+    const page = pathOf("#entanglehealthunknown");
+    return [{ tone: "warn", title: "The health is unknown", advice: "Upgrade this group.", page, unknown: true }];
+  }
   return groups.flatMap(({ id, name, state, problems }) => {
     /** @type {Problem["tone"]} */
     const tone = state === "unavailable" ? "bad" : "warn";
@@ -356,7 +423,8 @@ function groupProblems({ health, group }, shown) {
     const unknown = state === "unknown";
     const subject = groups.length > 1 ? `the group ${name}` : "the cluster";
     const title = capitalized(`${unknown ? "the health of " : ""}${subject} is ${state}`);
-    return [{ tone, title, advice: `Cause: ${problems.join("; ")}.`, unknown }];
+    const page = pathOf(unknown ? "#entanglehealthunknown" : `#entanglegroup${state}`);
+    return [{ tone, title, advice: `Cause: ${problems.join("; ")}.`, page, unknown }];
   });
 }
 

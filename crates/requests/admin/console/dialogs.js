@@ -56,6 +56,17 @@ export const textArea = (label, attributes, text, hint) =>
   labelled(label, h("textarea", { rows: 5, spellcheck: "false", ...attributes }, text), hint);
 
 /**
+ * The entries of a text area that has one on each line. New ones lose the spaces around them; stored ones stay as they are.
+ * @param {string} text
+ * @param {string[]} stored
+ */
+export function linesOf(text, stored) {
+  const lines = text.split(/\r?\n/);
+  if (lines.join("\n") === stored.join("\n")) return stored;
+  return lines.map((line) => (stored.includes(line) ? line : line.trim())).filter(Boolean);
+}
+
+/**
  * @param {Attributes} attributes
  * @param {[value: string, text: string][]} options
  * @param {string} [chosen]

@@ -4,43 +4,15 @@ import { chosen, readSession, signOut, switchRole, TOKEN } from "./api.js";
 import { chooseGroup, status, verdictOf, watchStatus } from "./cluster.js";
 import { ask, labelled, select } from "./dialogs.js";
 import { fill, h, patch } from "./dom.js";
-import { icon } from "./icons.js";
-import { accessPage } from "./pages/access.js";
-import { autopilotPage } from "./pages/autopilot.js";
-import { bucketsPage } from "./pages/buckets.js";
-import { graphsPage } from "./pages/graphs.js";
-import { groupsPage } from "./pages/groups.js";
-import { jobsPage } from "./pages/jobs.js";
-import { membersPage } from "./pages/members.js";
-import { overviewPage } from "./pages/overview.js";
-import { proofsPage } from "./pages/proofs.js";
+import { isListed, menu, PAGES } from "./navigation.js";
+import { runbooksPage } from "./pages/runbooks.js";
 import { brand, signInPage } from "./pages/sign-in.js";
-import { storagePage } from "./pages/storage.js";
-import { targetsPage } from "./pages/targets.js";
 import { current, href } from "./router.js";
 import { returnFromProvider } from "./sign-on.js";
 import { badge, button, empty, explain, failure, heading, name, notice } from "./ui.js";
 import { clearUploads, uploadPanel } from "./uploads.js";
 
 const THEME = "entangle-theme";
-
-/**
- * `needs` only hides pages that would be refused. The node authorizes every request.
- * @type {{ path: string, title: string, symbol: import("./icons.js").IconName, needs?: "monitor" | "admin", draw: (view: View) => Child }[]}
- */
-const PAGES = [
-  { path: "overview", title: "Overview", symbol: "overview", needs: "monitor", draw: overviewPage },
-  { path: "buckets", title: "Buckets", symbol: "bucket", draw: bucketsPage },
-  { path: "proofs", title: "Proofs", symbol: "proof", draw: proofsPage },
-  { path: "autopilot", title: "Autopilot", symbol: "autopilot", needs: "admin", draw: autopilotPage },
-  { path: "members", title: "Members", symbol: "members", needs: "monitor", draw: membersPage },
-  { path: "groups", title: "Groups", symbol: "groups", needs: "monitor", draw: groupsPage },
-  { path: "storage", title: "Storage", symbol: "vault", needs: "monitor", draw: storagePage },
-  { path: "graphs", title: "Graphs", symbol: "graph", needs: "monitor", draw: graphsPage },
-  { path: "jobs", title: "Jobs", symbol: "refresh", needs: "monitor", draw: jobsPage },
-  { path: "events", title: "Events", symbol: "bell", needs: "monitor", draw: targetsPage },
-  { path: "access", title: "Access", symbol: "key", draw: accessPage },
-];
 
 const app = document.getElementById("app") ?? document.body;
 const root = document.documentElement;
@@ -55,19 +27,46 @@ void returnFromProvider().then(
 async function start(message) {
   try {
     const session = await readSession();
-    if (session.principal === null) fill(app, signInPage(session, message, enter));
+    if (session.principal === null) showSignedOut(session, message);
     else enter(session);
-    app.querySelector(".sign-in")?.querySelector("input")?.focus();
   } catch (error) {
     fill(app, h("main", "sign-in", heading("Entangle", ""), failure(error, start)));
   }
+}
+
+/**
+ * Shows the sign-in page, or the runbook that the address names.
+ * @param {Parameters<typeof signInPage>[0]} node
+ * @param {Child} message
+ */
+function showSignedOut(node, message) {
+  const lifetime = new AbortController();
+  const { signal } = lifetime;
+  const signIn = signInPage(node, message, (session) => {
+    lifetime.abort();
+    enter(session);
+  });
+  const draw = () => {
+    const { path, query } = current();
+    if (path[0] !== "runbooks") {
+      document.title = "Sign in · Entangle";
+      if (!signIn.isConnected) fill(app, signIn);
+      return signIn.querySelector("input")?.focus();
+    }
+    document.title = "Runbooks · Entangle";
+    const top = h("div", "heading", brand(), h("a", { class: "button", href: href("") }, "Sign in"));
+    fill(app, h("main", "signed-out", top, runbooksPage({ path: path.slice(1), query, signal })));
+    scrollTo(0, 0);
+  };
+  addEventListener("hashchange", draw, { signal });
+  draw();
 }
 
 /** @param {Session} session */
 function enter(session) {
   const lifetime = new AbortController();
   const { signal } = lifetime;
-  const allowed = PAGES.filter(({ needs }) => !needs || session[needs]);
+  const allowed = PAGES.filter((page) => isListed(session, page));
   const [main, nav, health] = [
     h("main"),
     h("nav", { "aria-label": "Main" }),
@@ -92,10 +91,8 @@ function enter(session) {
       path: [first = allowed[0]?.path, ...path],
       query,
     } = current();
-    const page = allowed.find((page) => page.path === first);
-    const link = (/** @type {(typeof PAGES)[0]} */ other) =>
-      h("a", { href: href(other.path), "aria-current": other === page && "page" }, icon(other.symbol), other.title);
-    patch(nav, allowed.map(link));
+    const page = (first === "runbooks" ? PAGES : allowed).find((page) => page.path === first);
+    patch(nav, menu(session, page));
     document.title = [path[0], page?.title, "Entangle"].filter(Boolean).join(" · ");
     const view = { session, path, query, signal: AbortSignal.any([signal, visit.signal]) };
     fill(main, page ? page.draw(view) : missing(PAGES.some((page) => page.path === first)));

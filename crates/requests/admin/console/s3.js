@@ -6,7 +6,7 @@ import { count } from "./format.js";
 /** Entries in one page of a listing. */
 export const PAGE = 100;
 /** The most that one request lists or deletes. */
-const BATCH = 1000;
+export const BATCH = 1000;
 export const BYPASS_GOVERNANCE = { "x-amz-bypass-governance-retention": "true" };
 /** The limit of common file systems. */
 const FILE_NAME_BYTES_MAX = 255;
@@ -150,21 +150,36 @@ export async function removeAll(bucket, { prefix, versions, headers, stop }, adv
 }
 
 /**
+ * One page of unfinished multipart uploads. Pass `next` as `after` for the following page.
+ * @param {string} bucket
+ * @param {{ prefix?: string, limit?: number, after?: Record<string, string>, signal?: AbortSignal }} options
+ */
+export async function listUploads(bucket, { prefix, limit = BATCH, after, signal }) {
+  const query = { uploads: "", prefix, "max-uploads": limit, "encoding-type": "url", ...after };
+  const root = await call("GET", address(bucket, "", query), { signal });
+  const uploads = childrenOf(root, "Upload").map((upload) => ({
+    key: decodeURIComponent(textOf(upload, "Key")),
+    id: textOf(upload, "UploadId"),
+    started_ms: Date.parse(textOf(upload, "Initiated")),
+    owner: childrenOf(upload, "Initiator").map((initiator) => textOf(initiator, "DisplayName"))[0],
+  }));
+  const key = decodeURIComponent(textOf(root, "NextKeyMarker"));
+  const next = { "key-marker": key, "upload-id-marker": textOf(root, "NextUploadIdMarker") };
+  return { uploads, next: textOf(root, "IsTruncated") === "true" ? next : undefined };
+}
+
+/**
  * Aborts all multipart uploads.
  * @param {string} bucket
  * @param {AbortSignal} stop
  */
 export async function abortUploads(bucket, stop) {
-  for (let after = {}; ;) {
-    const root = await call("GET", address(bucket, "", { uploads: "", "encoding-type": "url", ...after }));
-    for (const upload of childrenOf(root, "Upload")) {
+  for (let page; !page || page.next;) {
+    page = await listUploads(bucket, { after: page?.next });
+    for (const { key, id } of page.uploads) {
       if (stop.aborted) return;
-      const key = decodeURIComponent(textOf(upload, "Key"));
-      await unless(request("DELETE", address(bucket, key, { uploadId: textOf(upload, "UploadId") })), 404);
+      await unless(request("DELETE", address(bucket, key, { uploadId: id })), 404);
     }
-    if (textOf(root, "IsTruncated") !== "true") return;
-    const key = decodeURIComponent(textOf(root, "NextKeyMarker"));
-    after = { "key-marker": key, "upload-id-marker": textOf(root, "NextUploadIdMarker") };
   }
 }
 

@@ -14,6 +14,8 @@ interface Session {
   admin: boolean;
   monitor: boolean;
   rights: Rights;
+  s3_endpoint: string | null;
+  s3_region: string;
   s3_port: number;
   s3_tls: boolean;
 }
@@ -378,6 +380,46 @@ interface HistoryChanged {
   disabled_rules: string[];
   restored_settings: string[];
   newer_settings: string[];
+}
+
+interface BackupSchedule {
+  to: string;
+  store_endpoint: string | null;
+  group_repositories: Record<string, string>;
+  every_s: number;
+  keep: number | null;
+  drill: { every_s: number; on: string } | null;
+}
+
+interface BackupRun {
+  task: string;
+  member: string | null;
+  began_ms: number;
+  ended_ms: number | null;
+  backup: string | null;
+  error: string | null;
+  warning: string | null;
+}
+
+interface BackupTask {
+  last: BackupRun | null;
+  last_success: BackupRun | null;
+  running: BackupRun | null;
+  next_ms: number | null;
+  failures: number;
+  overdue: boolean;
+}
+
+interface Backups {
+  schedule: BackupSchedule | null;
+  has_credentials: boolean;
+  suspended: string | null;
+  backup: BackupTask;
+  verification: BackupTask;
+  drill: BackupTask;
+  history: BackupRun[];
+  kit: { written_ms: number; current: boolean; inputs: Record<string, string> } | null;
+  problems: string[];
 }
 
 interface Placement {

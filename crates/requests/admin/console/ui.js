@@ -129,14 +129,24 @@ export function button(label, action, { icon: symbol, style = "", about } = {}) 
  * @param {string} label
  * @param {string} text
  */
-export function copyable(label, text) {
+export const copyable = (label, text) => h("div", "copyable", h("code", "", text), copyButton(label, text));
+
+/**
+ * Lines of commands or code, with a button that copies them.
+ * @param {string} label
+ * @param {string} text
+ */
+export const snippet = (label, text) => h("div", "snippet", h("pre", "", text), copyButton(label, text));
+
+/**
+ * @param {string} label
+ * @param {string} text
+ */
+function copyButton(label, text) {
+  // A runbook can be opened over plain HTTP, where browsers offer no clipboard.
+  if (!isSecureContext) return undefined;
   const copy = () => navigator.clipboard.writeText(text).then(() => toast("good", "Copied."));
-  return h(
-    "div",
-    "copyable",
-    h("code", "", text),
-    button("Copy", copy, { icon: "copy", style: "quiet", about: label }),
-  );
+  return button("Copy", copy, { icon: "copy", style: "quiet", about: label });
 }
 
 /**

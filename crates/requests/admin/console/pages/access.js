@@ -6,6 +6,7 @@ import { fill, h, patch } from "../dom.js";
 import { ago, capitalized, count, counted, date, duration, moment } from "../format.js";
 import { reload } from "../router.js";
 import { badge, button, card, copyable, empty, facts, heading, loaded, name, notice, table, toast } from "../ui.js";
+import { connectDetails, endpointOf } from "./connect.js";
 import { kmsKeysCard } from "./kms-keys.js";
 
 /** @type {[string, string][]} */
@@ -47,7 +48,7 @@ export function accessPage({ session, signal }) {
     heading("Access", ""),
     backupKeyNotice(signal),
     card(
-      { title: "Access keys", actions: create("Create key", () => editKey()) },
+      { title: "Access keys", actions: create("Create key", () => editKey(session)) },
       loaded(signal, () => keys(session, signal)),
     ),
     card(
@@ -177,7 +178,7 @@ function keyRow(session, key) {
   const open = async () => {
     /** @type {AccessKey} */
     const full = await get(route);
-    return session.admin ? editKey(full) : show(about, facts(rightsFacts(full.rights)));
+    return session.admin ? editKey(session, full) : show(about, facts(rightsFacts(full.rights)));
   };
   return [
     [
@@ -194,7 +195,7 @@ function keyRow(session, key) {
       button(session.admin ? "Edit" : "Show", open, { style: "quiet", about }),
       session.admin && [
         button(disabled ? "Enable" : "Disable", disabled ? setDisabled : disable, { style: "quiet", about }),
-        button("New secret", () => rotate(about, !!own), { style: "quiet", about }),
+        button("New secret", () => rotate(session, about, !!own), { style: "quiet", about }),
         button("Delete", remove, { style: "quiet caution", about }),
       ],
     ],
@@ -357,8 +358,11 @@ function rightsOf(value, data) {
   };
 }
 
-/** @param {AccessKey} [key] */
-function editKey(key) {
+/**
+ * @param {Session} session
+ * @param {AccessKey} [key]
+ */
+function editKey(session, key) {
   const expires = key?.expires_ms;
   const local =
     expires == null
@@ -386,7 +390,7 @@ function editKey(key) {
         toast("good", "Saved.");
       } else {
         await expectNew("keys", value("id"));
-        showSecret(await native("POST", "keys", { access_key: value("id") || null, ...attributes }));
+        showSecret(session, await native("POST", "keys", { access_key: value("id") || null, ...attributes }));
       }
       reload();
     },
@@ -404,10 +408,11 @@ async function expectNew(kind, id) {
 }
 
 /**
+ * @param {Session} session
  * @param {string} id
  * @param {boolean} isOwn Its old secret must keep working, or the session would end before the new one is read.
  */
-function rotate(id, isOwn) {
+function rotate(session, id, isOwn) {
   /** @type {[string, string][]} */
   const periods = [
     ["3600", "In 1 hour"],
@@ -422,20 +427,29 @@ function rotate(id, isOwn) {
     "Clients and console sessions that still use it then lose access.",
   );
   ask({ title: `Replace the secret of ${id}?`, action: "Replace secret", style: "danger" }, fields, async (value) =>
-    showSecret(await native("POST", `keys/${encode(id)}/secret`, { grace_s: Number(value("grace")) })),
+    showSecret(session, await native("POST", `keys/${encode(id)}/secret`, { grace_s: Number(value("grace")) })),
   );
 }
 
-/** @param {AccessKey} key */
-function showSecret({ access_key, secret_key = "", rights }) {
+/**
+ * @param {Session} session
+ * @param {AccessKey} key
+ */
+function showSecret(session, { access_key, secret_key = "", rights }) {
   show(
     "Save the secret now",
     notice("warn", "", "It is shown only once."),
     facts([
+      ["Endpoint", copyable("the endpoint", endpointOf(session))],
       ["Access key", copyable("the access key", access_key)],
       ["Secret key", copyable("the secret key", secret_key)],
     ]),
     policyWarnings(rights),
+    connectDetails(
+      session,
+      { accessKey: access_key, secretKey: secret_key },
+      splitGrant(rights?.allow?.[0] ?? "").path,
+    ),
   );
 }
 

@@ -4,7 +4,9 @@ import { get } from "../api.js";
 import { fill, h } from "../dom.js";
 import { publicNotice } from "../exposure.js";
 import { bytes, counted } from "../format.js";
+import { icon } from "../icons.js";
 import { href } from "../router.js";
+import { folderOf } from "../s3.js";
 import { heading, tabs } from "../ui.js";
 import { changesTab } from "./changes.js";
 import { liveMoves } from "./moves.js";
@@ -12,6 +14,7 @@ import { objectPage } from "./object.js";
 import { objectsTab } from "./objects.js";
 import { settingsTab } from "./settings.js";
 import { snapshotsTab } from "./snapshots.js";
+import { unfinishedTab } from "./unfinished.js";
 
 /**
  * @param {View} view
@@ -46,17 +49,24 @@ export function bucketPage(view, bucket) {
     ]);
   const content = () => {
     if (tab === "changes") return changesTab(view, bucket);
+    if (tab === "uploads") return unfinishedTab(view, bucket);
     if (tab === "snapshots") return snapshotsTab(view, bucket);
     return tab === "settings"
       ? settingsTab(view, bucket, usage)
       : objectsTab(view, bucket, grantsIn(view.session, bucket));
   };
+  const connect = href("connect", { bucket, prefix: folderOf(query.get("prefix") ?? "") });
   return [
-    heading([h("a", { href: href("buckets"), class: "parent" }, "Buckets"), bucket], summary),
+    heading(
+      [h("a", { href: href("buckets"), class: "parent" }, "Buckets"), bucket],
+      summary,
+      h("a", { class: "button", href: connect }, icon("share"), "Connect"),
+    ),
     exposure,
     view.session.monitor && liveMoves(view.session, signal, bucket),
     tabs("Bucket", [
       link("Objects", ""),
+      link("Uploads", "uploads"),
       link("Changes", "changes"),
       link("Snapshots", "snapshots"),
       link("Settings", "settings"),

@@ -8,6 +8,7 @@ import { bytes, count, counted, date } from "../format.js";
 import { icon } from "../icons.js";
 import { go, href } from "../router.js";
 import { address, listBuckets, xml } from "../s3.js";
+import { sorted, sortMenu } from "../sorting.js";
 import { button, empty, explain, heading, loaded, table, toast } from "../ui.js";
 import { bucketPage, grantsIn, locationOf } from "./bucket.js";
 import { setVersioning } from "./settings.js";
@@ -33,6 +34,13 @@ export function bucketsPage(view) {
     const usageOf = new Map(usage.buckets.map((bucket) => [bucket.name, bucket]));
     const hasLocations = usage.buckets.some(({ location }) => location);
     const rows = h("div");
+    /** @type {import("../sorting.js").Orders<(typeof buckets)[0]>} */
+    const orders = {
+      "": { label: "By name" },
+      largest: { label: "Largest first", rank: ({ name }) => usageOf.get(name)?.bytes },
+      objects: { label: "Most objects first", rank: ({ name }) => usageOf.get(name)?.objects },
+      newest: { label: "Newest first", rank: ({ created_ms }) => created_ms },
+    };
     const draw = () => {
       const matching = buckets.filter(({ name }) => name.includes(filter.value.trim().toLowerCase()));
       const row = (/** @type {(typeof buckets)[0]} */ { name, created_ms }) => {
@@ -60,7 +68,7 @@ export function bucketsPage(view) {
       fill(
         rows,
         matching.length
-          ? table(columns, matching.map(row))
+          ? table(columns, sorted(matching, orders, order.value).map(row))
           : empty("bucket", "No bucket matches", "Try a shorter filter."),
       );
     };
@@ -70,8 +78,14 @@ export function bucketsPage(view) {
       "aria-label": "Filter buckets",
       oninput: draw,
     });
+    const order = sortMenu(orders, "", draw);
     draw();
-    return h("div", "", h("div", "toolbar", filter, h("span", "muted", counted(buckets.length, "bucket"))), rows);
+    return h(
+      "div",
+      "",
+      h("div", "toolbar", filter, order, h("span", "muted", counted(buckets.length, "bucket"))),
+      rows,
+    );
   };
   return [heading("Buckets", "", create()), h("div", "card", loaded(signal, load))];
 }

@@ -7,6 +7,7 @@ import { bytes, count, counted, date, moment, words } from "../format.js";
 import { go, href, objectHref } from "../router.js";
 import { address, baseName, call, download, fileName, folderOf, list, remove, saveText } from "../s3.js";
 import { badge, button, card, copyable, editable, empty, facts, heading, loaded, name, table, toast } from "../ui.js";
+import { endpointOf } from "./connect.js";
 import { lockCard } from "./object-lock.js";
 import { previewCard } from "./object-preview.js";
 import { editTags, readTags } from "./object-tags.js";
@@ -83,8 +84,7 @@ export function breadcrumbs(bucket, folder) {
  * @param {{ key: string, version?: string }} object
  */
 export function share(session, bucket, { key, version }) {
-  const endpoint =
-    localStorage.getItem(ENDPOINT) ?? `${session.s3_tls ? "https" : "http"}://${location.hostname}:${session.s3_port}`;
+  const endpoint = localStorage.getItem(ENDPOINT) ?? endpointOf(session);
   const lifetimes = select(
     { name: "expires" },
     [

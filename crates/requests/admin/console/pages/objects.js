@@ -6,12 +6,22 @@ import { fill, h } from "../dom.js";
 import { bytes, count, counted, date } from "../format.js";
 import { icon } from "../icons.js";
 import { go, href, keepPlace, objectHref, reload, remember } from "../router.js";
-import { address, download, folderOf, list, remove, removeAll } from "../s3.js";
+import { address, BATCH, download, folderOf, list, PAGE, remove, removeAll } from "../s3.js";
+import { sorted, sortMenu } from "../sorting.js";
 import { badge, button, empty, failure, name, table, toast } from "../ui.js";
 import { filesOf, upload } from "../uploads.js";
 import { breadcrumbs, share } from "./object.js";
 
 /** @typedef {{ key: string, version?: string, isFolder?: boolean }} Selected */
+
+/** @type {import("../sorting.js").Orders<Listed>} */
+const ORDERS = {
+  "": { label: "By name" },
+  largest: { label: "Largest first", rank: ({ size }) => size },
+  smallest: { label: "Smallest first", rank: ({ size }) => -size },
+  newest: { label: "Newest first", rank: ({ modified_ms }) => modified_ms },
+  oldest: { label: "Oldest first", rank: ({ modified_ms }) => -modified_ms },
+};
 
 /**
  * @param {View} view
@@ -21,6 +31,7 @@ import { breadcrumbs, share } from "./object.js";
 export function objectsTab({ session, query, signal }, bucket, granted) {
   let prefix = query.get("prefix") ?? "";
   let versions = query.has("versions");
+  let order = Object.keys(ORDERS).find((known) => known === query.get("sort")) ?? "";
   const folder = folderOf(prefix);
   /** Where each page up to the current one begins. @type {(Record<string, string> | undefined)[]} */
   let pages = history.state?.pages ?? [undefined];
@@ -49,7 +60,10 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   const folderRow = (/** @type {string} */ key) => {
     const link = h(
       "a",
-      { class: "entry folder", href: href(`buckets/${bucket}`, { prefix: key, versions: versions ? "1" : "" }) },
+      {
+        class: "entry folder",
+        href: href(`buckets/${bucket}`, { prefix: key, versions: versions ? "1" : "", sort: order }),
+      },
       icon("folder"),
       name(key.slice(folderOf(prefix).length)),
     );
@@ -90,7 +104,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   const draw = (/** @type {Awaited<ReturnType<typeof list>>} */ { folders, objects, next }) => {
     // An empty object with the folder's own name is what "New folder" creates.
     const shown = objects.filter(({ key, size }) => versions || size > 0 || key !== folderOf(prefix));
-    const rows = [...folders.map(folderRow), ...shown.map(objectRow)];
+    const rows = [...folders.map(folderRow), ...sorted(shown, ORDERS, order).map(objectRow)];
     if (!rows.length && !next && pages.length === 1) {
       if (prefix !== folderOf(prefix))
         return empty("file", "No key begins with this prefix", "The search is case-sensitive. Try a shorter prefix.");
@@ -120,7 +134,20 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
         pages.length > 1 && button("Previous", () => turn(pages.slice(0, -1)), { about }),
         next && button("Next", () => turn([...pages, next]), { about }),
       );
-    return [pager("page"), rowsTable, rows.length > 0 && pager("")];
+    const amount = counted(shown.length, versions ? "version" : "object");
+    const covered =
+      next || pages.length > 1
+        ? `Sorted: only the ${amount} on this page. S3 lists by name, so other pages may have larger, smaller, newer or older ones.`
+        : `Sorted: all ${amount} of this listing.`;
+    const coverage =
+      order &&
+      h(
+        "p",
+        { class: "coverage muted small", role: "status" },
+        covered,
+        folders.length > 0 && " The contents of its folders are not included.",
+      );
+    return [coverage, pager("page"), rowsTable, rows.length > 0 && pager("")];
   };
   const refused = (/** @type {unknown} */ error) => {
     if (!(error instanceof ApiError && error.status === 403 && granted.length)) return failure(error, load);
@@ -140,6 +167,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
     const content = await list(bucket, {
       prefix,
       versions,
+      limit: order ? BATCH : PAGE,
       after: pages.at(-1),
       signal: AbortSignal.any([signal, own]),
     }).then(draw, refused);
@@ -151,7 +179,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   const restart = () => {
     if (signal.aborted) return;
     pages = [undefined];
-    history.replaceState(null, "", href(`buckets/${bucket}`, { prefix, versions: versions ? "1" : "" }));
+    history.replaceState(null, "", href(`buckets/${bucket}`, { prefix, versions: versions ? "1" : "", sort: order }));
     void load();
   };
 
@@ -174,6 +202,10 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
     selected.clear();
     drawSelection();
     fill(listing, h("div", "loading muted", "Loading…"));
+    restart();
+  };
+  const sort = (/** @type {string} */ chosen) => {
+    order = chosen;
     restart();
   };
   const send = (/** @type {[string, File][]} */ files) =>
@@ -200,6 +232,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
       "div",
       "toolbar",
       search,
+      sortMenu(ORDERS, order, sort),
       checkbox("Show versions", { checked: versions, onchange: toggleVersions }),
       button("Refresh", load, { icon: "refresh", style: "quiet" }),
     ),

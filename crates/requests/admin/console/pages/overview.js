@@ -6,6 +6,7 @@ import { activity, limitOf, membersOf, problemsOf, spaceOf, status, toleranceOf,
 import { h } from "../dom.js";
 import { ago, bytes, count, counted, decimal, duration, microseconds, moment } from "../format.js";
 import { icon } from "../icons.js";
+import { withRunbook } from "../manual.js";
 import { href } from "../router.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
 import { backupKeyNotice } from "./access.js";
@@ -56,7 +57,12 @@ export function overviewPage({ session, signal }) {
     ];
   };
   return [
-    heading("Overview", "", h("a", { class: "button", href: href("graphs") }, icon("graph"), "Last day")),
+    heading(
+      "Overview",
+      "",
+      h("a", { class: "button", href: href("connect") }, icon("share"), "Connect"),
+      h("a", { class: "button", href: href("graphs") }, icon("graph"), "Last day"),
+    ),
     backupKeyNotice(signal),
     live(signal, 500, draw),
     liveMoves(session, signal),
@@ -76,9 +82,17 @@ function health(now) {
     margin = "This is a single node. Add two members to survive the loss of one.";
   if (cluster?.state === "unavailable") margin = "Some objects cannot be read.";
   if (!now.ready) margin = now.clock.wrong ? "Use another node." : "This node serves no reads or writes.";
-  const problems = problemsOf(now).map(({ title, advice }) => h("li", "", h("strong", "", title, ". "), advice));
+  const problems = problemsOf(now).map(({ title, advice, page }) =>
+    h("li", "", h("strong", "", title, ". "), withRunbook(advice, page)),
+  );
   const backup = cluster?.last_backup_ms ? ago(cluster.last_backup_ms) : "none recorded";
-  const figures = h("p", "", `Further failures tolerated: ${toleranceOf(cluster)}. Last backup: ${backup}.`);
+  const figures = h(
+    "p",
+    "",
+    `Further failures tolerated: ${toleranceOf(cluster)}. Last backup: `,
+    h("a", { href: href("backups") }, backup),
+    ".",
+  );
   const space = describeSpace(spaceOf(now));
   const list = problems.length > 0 && h("ul", "", problems);
   const text = h("div", "", h("h2", "", word), h("p", "", margin), figures, describeTakeover(now), space, list);

@@ -1,4 +1,4 @@
-// The list of a bucket's lifecycle or notification rules, with the dialogs that change them. Each change is saved at once.
+// The list of a bucket's lifecycle, CORS or notification rules, with the dialogs that change them. Each change is saved at once.
 
 import { ask, confirm } from "../dialogs.js";
 import { fill, h } from "../dom.js";

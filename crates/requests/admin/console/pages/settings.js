@@ -9,16 +9,17 @@ import { href, reload } from "../router.js";
 import { readRules } from "../rule-store.js";
 import { address, call, childrenOf, sendDocument, xml } from "../s3.js";
 import { badge, button, loaded, name, toast } from "../ui.js";
-import { abortAllUploads, deleteBucket, emptyBucket } from "./bucket-deletion.js";
+import { deleteBucket, emptyBucket } from "./bucket-deletion.js";
+import { CORS_RULES } from "./cors.js";
 import { LIFECYCLE_RULES } from "./lifecycle.js";
 import { NOTIFICATION_RULES } from "./notifications.js";
+import { BLOCKS, editPublicAccess, setBlocks } from "./public-access.js";
 import { rulesPage } from "./rules.js";
 import { editPlacement } from "./storage.js";
+import { editWebsite } from "./website.js";
 
 const GIB = 1024 ** 3;
 const INLINE_LIMIT_MAX = 128 * 1024;
-/** The switches of a public access block. */
-const BLOCKS = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
 
 /** Settings that are edited as the documents of the S3 API. */
 const DOCUMENTS = {
@@ -36,11 +37,6 @@ const DOCUMENTS = {
         2,
       ),
   },
-  cors: {
-    title: "CORS rules",
-    example: () =>
-      "<CORSConfiguration>\n  <CORSRule>\n    <AllowedOrigin>https://example.org</AllowedOrigin>\n    <AllowedMethod>GET</AllowedMethod>\n  </CORSRule>\n</CORSConfiguration>",
-  },
   website: {
     title: "Website configuration",
     example: () =>
@@ -55,7 +51,7 @@ const DOCUMENTS = {
  */
 export function settingsTab(view, bucket, usage) {
   const { session, signal, path } = view;
-  const ruleKind = [LIFECYCLE_RULES, NOTIFICATION_RULES].find(({ format }) => format.setting === path[2]);
+  const ruleKind = [LIFECYCLE_RULES, CORS_RULES, NOTIFICATION_RULES].find(({ format }) => format.setting === path[2]);
   if (ruleKind) return rulesPage(view, bucket, ruleKind);
   const at = (/** @type {string} */ setting) => address(bucket, "", { [setting]: "" });
   const read = (/** @type {string} */ setting) => call("GET", at(setting), { signal });
@@ -75,8 +71,6 @@ export function settingsTab(view, bucket, usage) {
     );
   };
   const toggle = (/** @type {boolean} */ isOn) => badge(isOn ? "good" : "plain", isOn ? "On" : "Off");
-  const edit = (/** @type {keyof typeof DOCUMENTS} */ kind) =>
-    button("Edit", () => editDocument(bucket, kind), { about: DOCUMENTS[kind].title });
   const rulesRow = (/** @type {import("./rules.js").RuleKind} */ { title, format }, /** @type {string} */ meaning) =>
     row(title, meaning, async () => {
       const page = href(`buckets/${bucket}/settings/${format.setting}`);
@@ -186,29 +180,28 @@ export function settingsTab(view, bucket, usage) {
       row("Public access", "What the ACL and the policy allow to clients without a key.", async () => {
         const known = await usage;
         const block = await unless(read("publicAccessBlock"), 403, 404);
-        const isBlocked = !!block && BLOCKS.every((setting) => textOf(block, setting) === "true");
-        const all = xml(
-          "PublicAccessBlockConfiguration",
-          BLOCKS.map((setting) => xml(setting, "true")),
-        );
+        const isBlocked = !!block && Object.keys(BLOCKS).every((setting) => textOf(block, setting) === "true");
         const blockIt = () =>
           confirm(
             { title: "Block public access?", action: "Block" },
             "Public ACLs and policies stop working at once, also those of single objects, and new ones are refused.",
-            () => saved(sendDocument("PUT", at("publicAccessBlock"), all)),
+            () => saved(setBlocks(bucket, Object.keys(BLOCKS))),
           );
         const unblock = () =>
           confirm(
             { title: "Stop blocking public access?", action: "Unblock" },
             "Public ACLs and policies that the bucket and its objects have take effect at once.",
-            () => saved(request("DELETE", at("publicAccessBlock"))),
+            () => saved(setBlocks(bucket, [])),
           );
         const state = publicActions(known)
           ? h("div", "inline", publicBadge(known), `Anyone can ${publicActions(known)}`)
           : h("span", "muted", known ? "None" : "Unknown");
         return [
           isBlocked ? badge("good", "Blocked") : state,
-          button(isBlocked ? "Unblock" : "Block", isBlocked ? unblock : blockIt, { about: "public access" }),
+          [
+            button("Edit", () => editPublicAccess(bucket, saved), { about: "public access" }),
+            button(isBlocked ? "Unblock" : "Block", isBlocked ? unblock : blockIt, { about: "public access" }),
+          ],
         ];
       }),
       row(DOCUMENTS.policy.title, "Grants or denies access, including to anonymous clients.", async () => {
@@ -216,28 +209,31 @@ export function settingsTab(view, bucket, usage) {
         const isPublic = root && textOf(root, "IsPublic").toLowerCase() === "true";
         return [
           root ? badge(isPublic ? "warn" : "info", isPublic ? "Public" : "Not public") : h("span", "muted", "None"),
-          edit("policy"),
+          button("Edit", () => editDocument(bucket, "policy"), { about: DOCUMENTS.policy.title }),
         ];
       }),
       rulesRow(LIFECYCLE_RULES, "Expire old objects, versions and unfinished uploads."),
-      row(DOCUMENTS.cors.title, "Let web pages of other origins use the bucket.", async () => {
-        const root = await unless(read("cors"), 404);
-        return [root ? counted(childrenOf(root, "CORSRule").length, "rule") : h("span", "muted", "None"), edit("cors")];
-      }),
+      rulesRow(CORS_RULES, "Let web pages of other origins use the bucket."),
       rulesRow(NOTIFICATION_RULES, "Send events to the targets that an administrator has defined."),
       row("Website", "Serves the public objects to browsers, on the website port of the members.", async () => {
         const root = await unless(read("website"), 404);
         const index = root && textOf(root, "Suffix");
         const note = root && (index ? `Index document ${index}` : `Redirects to ${textOf(root, "HostName")}`);
-        return [h("div", "inline", toggle(!!root), note && name(note)), edit("website")];
+        return [
+          h("div", "inline", toggle(!!root), note && name(note)),
+          [
+            button("Edit", () => editWebsite(bucket, saved), { about: "website" }),
+            button("XML", () => editDocument(bucket, "website"), { about: "of the website" }),
+          ],
+        ];
       }),
       row("Unfinished uploads", "The parts of multipart uploads take space, and count towards the quota.", async () => {
         const root = await read("uploads");
         const { length } = childrenOf(root, "Upload");
         if (!length) return [h("span", "muted", "None")];
         const more = textOf(root, "IsTruncated") === "true" ? "Over " : "";
-        const abort = button("Abort uploads", () => abortAllUploads(bucket), { style: "caution" });
-        return [more + counted(length, "upload"), abort];
+        const link = h("a", { class: "button", href: href(`buckets/${bucket}/uploads`) }, "Show uploads");
+        return [more + counted(length, "upload"), link];
       }),
       row("Empty this bucket", "Deletes all objects, versions and unfinished uploads.", async () => [
         "",

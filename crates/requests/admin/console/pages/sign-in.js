@@ -3,6 +3,7 @@
 import { signIn } from "../api.js";
 import { field, form, submitButton } from "../dialogs.js";
 import { h } from "../dom.js";
+import { href } from "../router.js";
 import { goToProvider } from "../sign-on.js";
 import { notice } from "../ui.js";
 
@@ -16,7 +17,6 @@ export const brand = () =>
  * @param {(session: Session) => void} enter
  */
 export function signInPage({ may_sign_in, single_sign_on }, message, enter) {
-  document.title = "Sign in · Entangle";
   const fields = [
     field("Access key", { name: "access_key", required: true, autocomplete: "username" }),
     field("Secret key", { name: "secret_key", required: true, autocomplete: "current-password", type: "password" }),
@@ -57,7 +57,9 @@ export function signInPage({ may_sign_in, single_sign_on }, message, enter) {
       "muted small",
       "The first access key is in the file ",
       h("code", "", "credentials"),
-      " in the node’s keys directory.",
+      " in the node’s keys directory. If it is lost, or the cluster is down, see the ",
+      h("a", { href: href("runbooks") }, "runbooks"),
+      ".",
     ),
   );
 }

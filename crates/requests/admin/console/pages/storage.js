@@ -46,7 +46,11 @@ export function storagePage({ session, signal }) {
         stat("Lost", count(repair?.lost), "no good copy anywhere"),
       ),
       restoreCard(health),
-      disksCard(health.disks ?? [], session),
+    ];
+  };
+  const drawVaults = async () => {
+    const { health } = await status();
+    return [
       spaceCard(health, session),
       card(
         {
@@ -90,6 +94,8 @@ export function storagePage({ session, signal }) {
     heading("Storage", "Objects over the inline limit. Smaller objects and all metadata are on every member."),
     live(signal, 10000, async () => ledgerNotices(await get("storage", signal), session)),
     live(signal, 1000, draw),
+    live(signal, 2000, async () => disksCard(await status(), session, signal)),
+    live(signal, 1000, drawVaults),
     card(
       { title: "Placement", note: "Give a bucket its own placement in its settings" },
       loaded(signal, placements),

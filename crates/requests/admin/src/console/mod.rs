@@ -6,6 +6,7 @@
 //! | route under `/console` | purpose | file |
 //! | --- | --- | --- |
 //! | `GET /`, `/assets/…` | the embedded pages | `assets.rs` |
+//! | `GET /docs/…` | the embedded runbooks | `manual.rs` |
 //! | `GET`, `POST`, `DELETE /session` | who is signed in; sign in; sign out | `sessions.rs`, `throttle.rs` |
 //! | `POST /sign-on/begin`, `/sign-on/finish` | sign in through an OpenID provider | [`SignOn`] |
 //! | `POST /session/role` | switch to another role of the person | `sessions.rs` |
@@ -18,6 +19,7 @@
 
 mod assets;
 mod guard;
+mod manual;
 mod relay;
 mod sessions;
 mod throttle;
@@ -65,6 +67,8 @@ pub struct S3Port {
     pub identities: Identities,
     /// The region for presigned URLs.
     pub region: String,
+    /// The URL at which clients reach the cluster, if the node knows it.
+    pub endpoint: Option<String>,
     /// The port number.
     pub port: u16,
     /// Whether the port has TLS.
@@ -110,7 +114,7 @@ impl Console {
 
     pub(crate) async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
         let (head, body) = request.into_parts();
-        if let Some(asset) = assets::respond(&head) {
+        if let Some(asset) = assets::respond(&head).or_else(|| manual::respond(&head)) {
             return asset;
         }
         let mut response = self.route(head, body).await.unwrap_or_else(response::of_error);
@@ -300,6 +304,8 @@ impl Console {
             "monitor": principal.cluster_right() >= ClusterRight::Monitor,
             "admin": principal.is_administrator(),
             "rights": principal.identity.map(|identity| crate::native::describe_rights(identity.rights_without_policy())),
+            "s3_endpoint": self.s3.endpoint,
+            "s3_region": self.s3.region,
             "s3_port": self.s3.port,
             "s3_tls": self.s3.has_tls,
         }))
