@@ -28,13 +28,13 @@ export class Cluster {
   }
 
   /** Starts one member in each region. */
-  async start(regions) {
+  async start(regions, ...flags) {
     for (const [index, region] of regions.entries()) {
       const name = `node-${index + 1}`;
       const entry = index
         ? ["--join", (await this.native("POST", "tokens", { role: "member" })).token]
         : ["--bootstrap"];
-      await this.serve(name, "--name", name, "--region", region, "--mesh", await freeUdpAddress(), ...entry);
+      await this.serve(name, "--name", name, "--region", region, "--mesh", await freeUdpAddress(), ...entry, ...flags);
     }
   }
 

@@ -15,7 +15,7 @@ test.describe.configure({ mode: "serial" });
 
 test.beforeAll(async ({ browser }) => {
   cluster = new Cluster();
-  await cluster.start(["us-east", "eu-west", "ap-north"]);
+  await cluster.start(["us-east", "eu-west", "ap-north"], "--scrub-period", "10m");
   page = await (await browser.newContext()).newPage();
   await signIn(page, cluster.nodes[0].console, ADMIN);
 });
@@ -65,9 +65,7 @@ test("shows only the jobs that need attention, at any member", async () => {
   // The background scrub saves its position in this file.
   rmSync(cluster.path("node-2/scrub"), { force: true });
   mkdirSync(cluster.path("node-2/scrub"));
-  await cluster.request("PUT", "/large");
-  await cluster.put("large", "object", "x".repeat(300_000), { node: cluster.nodes[1] });
-  await expect(row("scrub at node-2")).toContainText(/Is a directory.*(Retrying|Failing)/, { timeout: 200_000 });
+  await expect(row("scrub at node-2")).toContainText(/Is a directory.*(Retrying|Failing)/);
   await expect(row("repair")).toHaveCount(0);
   await inspect(page, "jobs-attention");
 });
