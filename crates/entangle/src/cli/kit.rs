@@ -62,6 +62,11 @@ pub(crate) struct KitShowArgs {
 pub(crate) struct KitFile(Arc<(PathBuf, OnceLock<Result<Kit, Failure>>)>);
 
 impl KitFile {
+    /// A kit that exists only in memory.
+    pub(crate) fn of(kit: Kit) -> Self {
+        Self(Arc::new((PathBuf::from("of the schedule"), OnceLock::from(Ok(kit)))))
+    }
+
     pub(crate) fn read(&self) -> Result<&Kit, Failure> {
         self.0.1.get_or_init(|| self.load()).as_ref().map_err(Failure::clone)
     }
