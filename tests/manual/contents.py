@@ -2,11 +2,11 @@
 
 import random
 import re
-import secrets
 
 from harness.polling import until
 from machines import Machines
 
+KIT = "entangle-kit.txt"
 PHOTOS = {"/photos/2026/cat.jpg": 40_000, "/photos/2026/dog.jpg": 300_000, "/photos/2026/fox.jpg": 500_000, "/photos/index.txt": 200}
 
 
@@ -38,18 +38,7 @@ def add_key(machines: Machines, name: str, *flags: str) -> tuple[str, str]:
 
 
 def back_up(machines: Machines) -> None:
-    key = machines.directory / "backup.key"
-    if not key.exists():
-        key.touch(0o600)
-        key.write_text(secrets.token_hex(32))
-    machines.retry("backup", "--to", "repository", "--key-file", key)
-
-
-def schedule_backups(machines: Machines) -> None:
-    """Stands in for the production guide's service, which has an access key of its own."""
-    back_up(machines)
-    secret = machines.path("operator", "/etc/entangle/backup/backup.secret")
-    secret.parent.mkdir(parents=True)
-    secret.write_text(add_key(machines, "backup", "--admin")[1])
-    command = f'ENTANGLE_ACCESS_KEY=backup ENTANGLE_SECRET_KEY_FILE={secret} "$BUILD" backup --to repository --key-file backup.key > backup.log'
-    (machines.directory / "entangle-backup.service").write_text(command)
+    """Schedules backups as the production guide does, waits for one, and writes the recovery kit."""
+    machines.retry("backup", "schedule", "set", "--to", machines.directory / "repository", "--shared-directory", "--every", "1d")
+    machines.run("backup", "schedule", "run", "--wait")
+    machines.run("kit", "write", KIT)

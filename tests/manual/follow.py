@@ -27,7 +27,7 @@ ISOLATED = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--mount-
 
 
 def main(pages: list[str]) -> None:
-    written = {str(path.relative_to(DOCS)) for path in DOCS.glob("runbooks/*.md")}
+    written = {str(path.relative_to(DOCS)) for path in DOCS.glob("runbooks/*.md")} - runbooks.ON_DEBIAN_HOSTS
     if unknown := (written | set(pages)) - set(SCENARIOS):
         sys.exit(f"no scenario for {', '.join(sorted(unknown))}")
     chosen = [name for name in SCENARIOS if not pages or name in pages or page_of(name) in pages]

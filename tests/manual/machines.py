@@ -49,7 +49,7 @@ class Machines(Cluster):
         return table | {REPOSITORY: str(self.directory / "repository")}
 
     def prepare(self, name: str) -> None:
-        """Installs a host as the production guide does, and starts nothing."""
+        """Installs a host with a settings file of its own, which older releases can read too, and starts nothing."""
         self.builds[name] = self.packages["entangle.deb"]
         self.path(name).mkdir(parents=True, exist_ok=True)
         self.path(name, "/etc/entangle").mkdir(parents=True)

@@ -18,7 +18,6 @@ PRELUDE = """
 entangle() { "$BUILD" "$@"; }
 runuser() { shift 3; "$@"; }
 journalctl() { tail -n "${@: -1}" "$LOG"; }
-systemctl() { bash "$2"; }
 """
 
 

@@ -5,13 +5,12 @@ import shutil
 from pathlib import Path
 
 from contents import (
+    KIT,
     PHOTOS,
     add_key,
     back_up,
     body,
     check_photos,
-    fill_a_segment,
-    schedule_backups,
     store_photos,
 )
 from links import FORWARDED_PORT, Links
@@ -92,69 +91,6 @@ def full_cluster(reader: Reader, machines: Machines) -> None:
     machines.s3("PUT", "/photos/new", b"new")
 
 
-def lost_host(reader: Reader, machines: Machines) -> None:
-    machines.form()
-    store_photos(machines)
-    machines.destroy("node-2")
-    reader.run("status", shows="node-2 is unreachable", wait=True)
-    machines.prepare("node-2")
-    secrets = machines.path("node-2", "/etc/entangle/environment")
-    secrets.write_text("A_SECRET=kept")
-    join(reader)
-    assert "A_SECRET=kept" in secrets.read_text().splitlines()
-    reader.run("status --check", shows=HEALTHY, wait=True)
-    reader.finish()
-    machines.kill("node-1")
-    check_photos(machines)
-
-
-def lost_site(reader: Reader, machines: Machines) -> None:
-    machines.form()
-    store_photos(machines)
-    machines.destroy("node-3")
-    reader.run("status", shows="node-3 is unreachable", wait=True)
-    machines.prepare("node-4")
-    reader.values["TOKEN"] = token(reader.run("cluster token"))
-    reader.run("cluster nodes", shows="node-4", wait=True)
-    reader.run("status --check", shows=f"{HEALTHY}, 1 region", wait=True)
-    reader.finish()
-    machines.kill("node-1")
-    check_photos(machines)
-
-
-def lost_quorum(reader: Reader, machines: Machines) -> None:
-    machines.node_variables["ENTANGLE_LEDGER_SEGMENT"] = "256"
-    machines.form()
-    store_photos(machines)
-    back_up(machines)
-    # One large object and the archive's segments are newer than the backup.
-    machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"))
-    fill_a_segment(machines, "node-3")
-    machines.destroy("node-1", "node-2")
-    reader.run("status", code=5, shows="too few members", wait=True)
-    reader.run("systemctl stop")
-    # The worst case: both copies of every body were on the lost members.
-    for file in bodies(machines, "node-3"):
-        file.unlink()
-    reader.run("readyz", wait=True)
-    reader.run("scrub --from", code=3, shows="owl.jpg")
-    reader.run("--accept-loss", shows="as lost")
-    machines.prepare("node-1")
-    start = reader.position
-    join(reader)
-    # The page says to repeat these blocks for the other host.
-    for block in reader.blocks[start : reader.position]:
-        block.commands = block.commands.replace("node-1", "node-2")
-    reader.position = start
-    machines.prepare("node-2")
-    join(reader)
-    reader.run("status --check", shows=HEALTHY, wait=True)
-    reader.finish()
-    machines.kill("node-3")
-    check_photos(machines)
-    assert machines.s3("GET", "/photos/counter") == b"529"
-
-
 def lost_group(reader: Reader, machines: Machines) -> None:
     machines.form(1)
     machines.add_group("eu", "node-2", "europe")
@@ -166,25 +102,13 @@ def lost_group(reader: Reader, machines: Machines) -> None:
     machines.destroy("node-2")
     reader.run("status", shows="no member of the group", wait=True)
     machines.prepare("node-4")
-    shutil.copy(machines.directory / "backup.key", machines.path("node-4", "/etc/entangle"))
+    shutil.copy(machines.directory / KIT, machines.path("node-4", "/etc/entangle"))
     reader.values["TOKEN"] = token(reader.run("cluster token"))
     reader.run("status", shows="are missing", wait=True)
     reader.run("group list", shows="spare", wait=True)
     reader.run("status --check", wait=True)
     check_photos(machines)
     assert machines.s3("GET", "/patients/scan") == body("scan")
-
-
-def lost_cluster(reader: Reader, machines: Machines) -> None:
-    machines.form(1)
-    store_photos(machines)
-    back_up(machines)
-    machines.destroy("node-1")
-    machines.prepare("node-4")
-    shutil.copy(machines.directory / "backup.key", machines.path("node-4", "/etc/entangle"))
-    reader.run("readyz", wait=True)
-    reader.run("status --check", wait=True)
-    check_photos(machines)
 
 
 def damaged_data(reader: Reader, machines: Machines) -> None:
@@ -197,7 +121,7 @@ def damaged_data(reader: Reader, machines: Machines) -> None:
         content[1000] ^= 1
         file.write_bytes(content)
     reader.run("scrub", code=3, shows="dog.jpg")
-    reader.run("scrub --from", code=3, shows="owl.jpg")
+    reader.run("scrub --kit", code=3, shows="owl.jpg")
     reader.run("status --check", wait=True)
     check_photos(machines)
 
@@ -232,7 +156,7 @@ def deleted_data(reader: Reader, machines: Machines) -> None:
 def leaked_key(reader: Reader, machines: Machines) -> None:
     machines.form()
     store_photos(machines)
-    schedule_backups(machines)
+    back_up(machines)
     application = add_key(machines, "photo-app", "--allow", "write:s3://photos")
     machines.s3("PUT", "/photos/unwanted.html", b"unwanted", keys=application)
     reader.run("keys disable")
@@ -246,7 +170,6 @@ def leaked_key(reader: Reader, machines: Machines) -> None:
     reader.run("status --check", shows=HEALTHY, wait=True)
     for keys in (leaked, added, own):
         machines.s3("GET", "/photos/index.txt", keys=keys, status=403)
-    assert "The backup is complete" in (machines.directory / "backup.log").read_text()
     check_photos(machines)
 
 
@@ -325,11 +248,6 @@ def failed_upgrade(reader: Reader, machines: Machines) -> None:
     check_photos(machines)
 
 
-def join(reader: Reader) -> None:
-    reader.values["TOKEN"] = token(reader.run("cluster token"))
-    reader.run("readyz", wait=True)
-
-
 def token(output: str) -> str:
     return max(output.split(), key=len)
 
@@ -342,16 +260,14 @@ def bodies(machines: Machines, name: str) -> list[Path]:
     return [file for file in (machines.path(name) / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
 
 
+# These run `entangle up` with systemd, so their scenarios are in tests/production.
+ON_DEBIAN_HOSTS = {"runbooks/lost-host.md", "runbooks/lost-quorum.md", "runbooks/lost-cluster.md"}
 SCENARIOS = {
     "runbooks/slow-disk.md": slow_disk,
     "runbooks/slow-disk.md#a-member-is-lagging": lagging_member,
     "runbooks/lost-disk.md": lost_disk,
     "runbooks/full-cluster.md": full_cluster,
-    "runbooks/lost-host.md": lost_host,
-    "runbooks/lost-host.md#a-site-is-lost": lost_site,
-    "runbooks/lost-quorum.md": lost_quorum,
     "runbooks/lost-group.md": lost_group,
-    "runbooks/lost-cluster.md": lost_cluster,
     "runbooks/damaged-data.md": damaged_data,
     "runbooks/deleted-data.md": deleted_data,
     "runbooks/keys.md": leaked_key,

@@ -19,11 +19,11 @@ RETRY_TIMEOUT_S = 180
 
 
 class Bucket:
-    """A bucket at one URL. `wrapper` is the start of the command that runs curl, and `flags` are curl's."""
+    """A bucket at one URL. `flags` are curl's."""
 
-    def __init__(self, url: str, keys: signing.Keys, wrapper: Sequence[str] = (), flags: Sequence[str] = ()) -> None:
+    def __init__(self, url: str, keys: signing.Keys, flags: Sequence[str] = ()) -> None:
         self.url = url
-        self.curl = [*wrapper, *signing.curl(keys), *flags, "--max-time", str(ATTEMPT_TIMEOUT_S), "--write-out", "%{stderr}\n%{http_code}"]
+        self.curl = [*signing.curl(keys), *flags, "--max-time", str(ATTEMPT_TIMEOUT_S), "--write-out", "%{stderr}\n%{http_code}"]
         # The attempts that were repeated, by their error.
         self.retries: collections.Counter[str] = collections.Counter()
 
@@ -52,6 +52,10 @@ class Bucket:
         for number, size in enumerate(SIZES * rounds):
             written |= self.write(f"{prefix}/{number}", size)
         return written
+
+    def write_repeatedly(self, key: str, times: int) -> None:
+        """Writes one byte, over one connection."""
+        subprocess.run([*self.curl, "--request", "PUT", "--data-binary", "@-", *[f"{self.url}/{key}"] * times], input=contents(key, 1), capture_output=True, check=True)
 
     def check(self, objects: dict[str, int]) -> None:
         assert objects

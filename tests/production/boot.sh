@@ -9,7 +9,7 @@ cd "$root"
 mount -t sysfs -o ro sysfs sys
 mount -t proc proc proc
 mount --bind -o ro proc/sys proc/sys
-# The limits of socket buffers, which the guide sets, are not per namespace.
+# The limits of socket buffers, which the guide of 0.5.0 sets, are not per namespace.
 mount -t tmpfs tmpfs proc/sys/net/core
 touch proc/sys/net/core/{r,w}mem_max
 

@@ -1,15 +1,19 @@
 """Debian hosts in namespaces, joined by a bridge. The caller must have network and mount namespaces of its own."""
 
+import contextlib
 import os
 import select
 import subprocess
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from harness import processes
 from harness.polling import until
+from store import Relay
 
 ADDRESSES = {"node-1": "10.0.0.1", "node-2": "10.0.0.2", "node-3": "10.0.0.3", "s3": "10.0.0.5"}
+NAMES = f"127.0.0.1 localhost\n{ADDRESSES['s3']} photos.s3.example.org\n" + "".join(f"{address} {host}.example.org {host}\n" for host, address in ADDRESSES.items())
 # The caller's own address on the bridge.
 CLIENT_ADDRESS = "10.0.0.100"
 ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive", "AWS_EC2_METADATA_DISABLED=true"]
@@ -28,6 +32,8 @@ class Network:
         ip("link add switch type bridge")
         ip(f"address add {CLIENT_ADDRESS}/24 dev switch")
         ip("link set switch up")
+        (directory / "names").write_text(NAMES)
+        call("mount", "--bind", directory / "names", "/etc/hosts")
 
     def install(self, name: str) -> "Host":
         """Boots a host with a fresh system and an empty disk."""
@@ -38,7 +44,7 @@ class Network:
     def print_journals(self) -> None:
         for host in self.hosts.values():
             if host.is_running():
-                print(f"--- journal of {host.name}", host.run("journalctl", "--lines=40", check=False), sep="\n")
+                print(f"--- journal of {host.name}", host.run("journalctl", "--lines=40", "--unit=entangle", "--unit=haproxy", check=False), sep="\n")
 
 
 class Host:
@@ -50,13 +56,16 @@ class Host:
         for path in (self.root, self.disk, self.disk / "lost+found", upper, work):
             path.mkdir()
         call("mount", "-t", "overlay", "-o", f"lowerdir={network.image},upperdir={upper},workdir={work}", "overlay", self.root)
-        names = [f"{address} {host}.example.org {host}\n" for host, address in ADDRESSES.items()]
-        self.path("/etc/hosts").write_text("".join(["127.0.0.1 localhost\n", *names]))
+        self.path("/etc/hosts").write_text(NAMES)
         self.path("/etc/hostname").write_text(f"{name}\n")
 
     def path(self, path: str) -> Path:
-        """Where the caller finds a file of this host."""
+        """Where the caller finds a file of this host. Those below /var/lib/entangle are on `disk` instead."""
         return self.root / path.lstrip("/")
+
+    def bodies(self) -> list[Path]:
+        """The files of the large objects that the member stores."""
+        return [file for file in (self.disk / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
 
     def is_running(self) -> bool:
         return self.process is not None and self.process.poll() is None
@@ -68,6 +77,8 @@ class Host:
         ip(f"link add {name} master switch up type veth peer name eth0 address 02:00:00:00:00:0{address[-1]} netns {name}")
         ip(f"-netns {name} address add {address}/24 dev eth0")
         ip(f"-netns {name} link set eth0 up")
+        ip(f"-netns {name} link set lo up")
+        self.relay = Relay(Path("/run/netns", name))
         self.cgroup = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=self.network.cgroup))
         self.cgroup.chmod(0o755)
         unshare = ["unshare", "--mount", "--pid", "--uts", "--ipc", "--fork", "--kill-child"]
@@ -89,7 +100,15 @@ class Host:
         ip(f"link delete {self.name}")
         (self.cgroup / "cgroup.kill").write_text("1")
         self.process.wait()
+        self.relay.close()
         ip(f"netns delete {self.name}")
+
+    @contextlib.contextmanager
+    def dropping(self, match: str) -> Iterator[None]:
+        """A firewall in this host's network namespace drops the incoming packets that an nftables expression matches."""
+        call(*self.in_network(), "nft", f"table inet test {{ chain input {{ type filter hook input priority 0; {match} drop; }}; }}")
+        yield
+        call(*self.in_network(), "nft", "delete table inet test")
 
     def in_network(self) -> list[str]:
         """The start of a command that runs a program of the caller in this host's network."""
@@ -107,7 +126,7 @@ class Host:
 
 
 class Shell:
-    """One Bash in a new, private directory of a host. Like an operator's, it has no options, and continues after a failure."""
+    """One Bash in a private directory of a host. Like an operator's, it has no options, and continues after a failure."""
 
     # Commands arrive on descriptor 3, where ssh and apt cannot consume them as their input. The trap only takes note.
     LOOP = """
@@ -118,25 +137,32 @@ class Shell:
 
     def __init__(self, host: Host, directory: str) -> None:
         self.host, self.directory, self.files = host, directory, host.path(directory)
-        self.files.mkdir(mode=0o700)
-        self.log = host.network.directory / f"{self.files.name}.transcript"
+        self.files.mkdir(mode=0o700, exist_ok=True)
+        self.log = host.root.parent / "shell.transcript"
         command = [*host.enter(directory), "bash", "-c", self.LOOP]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
 
     def run(self, commands: str, fails: bool = False) -> str:
         """Prints and returns the output. No command may fail; with `fails`, the last one must."""
+        last, failed, output = self.attempt(commands)
+        assert last if fails else not failed, f"the last command above exited with {last}, and the last that failed with {failed}"
+        return output
+
+    def attempt(self, commands: str) -> tuple[int, int, str]:
+        """Returns the exit code of the last command, that of the last that failed, and the output."""
         assert self.process.stdin and self.process.stdout
+        print(f"{self.host.name}$ {commands.strip()}")
         offset = self.log.stat().st_size
         self.process.stdin.write(commands.encode() + b"\0")
         has_ended = select.select([self.process.stdout], [], [], COMMAND_TIMEOUT_S)[0]
-        output = self.log.read_bytes()[offset:].decode(errors="replace")
+        output = self.log.read_bytes()[offset:].decode(errors="replace").replace("\r\n", "\n")
         print(output, end="")
         assert has_ended, f"the last command above still runs after {COMMAND_TIMEOUT_S} s"
         codes = os.read(self.process.stdout.fileno(), 100).split()
         assert codes, "the commands above closed the operator's shell"
-        assert codes[0] != b"0" if fails else codes == [b"0", b"0"], f"the last command, and the last that failed, exited with {codes}"
-        return output
+        last, failed = map(int, codes)
+        return last, last or failed, output
 
 
 def ip(arguments: str) -> None:

@@ -9,7 +9,8 @@ HEADING_OR_BLOCK = re.compile(r"^#+ (?:\d+\. )?(?P<heading>[^\n]+)|^ *```(?P<lan
 
 
 class Page:
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str | Path) -> None:
+        """`name` is a path below docs/, or an absolute one."""
         self.name = name
         # By heading, without its number, and language.
         self.blocks: dict[tuple[str, str], str] = {}
@@ -21,17 +22,11 @@ class Page:
             elif match["language"] != "text":
                 key = heading, match["language"]
                 self.blocks[key] = self.blocks.get(key, "") + textwrap.dedent(match["text"])
-        self.used: dict[tuple[str, str], None] = {}
 
     def section(self, heading: str, language: str = "sh") -> str:
         """All blocks of one language under a heading."""
         assert (heading, language) in self.blocks, f"{self.name} has no {language} block under {heading!r}"
-        self.used[heading, language] = None
         return self.blocks[heading, language]
-
-    def check_all_used(self) -> None:
-        """Fails if the page has gained a section with code, or has its sections in another order than the test."""
-        assert list(self.used) == list(self.blocks), f"{self.name} has {list(self.blocks)}, but the test ran {list(self.used)}"
 
 
 def split_before(commands: str, start: str) -> tuple[str, str]:

@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/production.md and docs/upgrading.md on four Debian hosts, loses a host under load, and
-# replaces it. Several blocks first run with a step that fails.
-# Each host has its own namespaces and root file system, and runs Debian's systemd, sshd and apt.
+# Runs docs/production.md, docs/upgrading.md and the runbooks for lost hosts on four Debian hosts. Also gives `entangle up` wrong
+# input, and kills it. Each host has its own namespaces and root file system, and runs Debian's systemd, sshd and apt.
+#
+#   run.sh [SCENARIO...]   the scenarios of checks.py, each on fresh hosts; all without arguments
 #
 #   NODE_BINARY   the binary that `cargo xtask dist` packages; the default is that of `cargo build --release`
 #   PACKAGES      a directory that `cargo xtask dist --out` has filled, to test instead
 #   TOOLS_DIR     keeps the hosts' image between runs; delete its directory `production` to get newer packages
 #
 # What differs from real hosts:
-#   - A single Entangle node stands in for Amazon S3, so the commands that use the backups get `--store-endpoint`.
-#   - The upgrade installs the same binary, in a package with a higher version.
+#   - MinIO stands in for Amazon S3, so the cluster file gets a `store_endpoint`.
+#   - The upgrade installs the same binary, in a package with a higher version. The guide of 0.5.0 installs that binary too.
 #   - /etc/hosts stands in for DNS, a directory of packages for Debian's mirror, and `accept-new` for the operator who
 #     confirms the SSH key of an unknown host.
 #   - The hosts share this machine's kernel. `sysctl` writes to plain files, and a power cut keeps unflushed writes.
 #
-# Needs root on Debian with current apt lists, Linux 5.14 with cgroup2 mounted, dpkg-dev, iproute2, curl and Python 3.
+# Needs root on Debian with current apt lists, Linux 5.14 with cgroup2 mounted, the git history, dpkg-dev, iproute2, nftables,
+# curl, Python 3, minio and the AWS CLI.
 # It installs nothing on this machine, and the hosts have no route to any other.
 set -euo pipefail
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
@@ -49,10 +51,17 @@ package=$(realpath -e "$PACKAGES"/entangle-store_*.deb)
 unshare --mount --pid --fork --kill-child --mount-proc bash "$here/image.sh" "$tools"
 
 mkdir "$cgroup"
-PYTHONPATH=$here/.. AWS_EC2_METADATA_DISABLED=true unshare --net --mount --pid --fork --kill-child --mount-proc \
-    python3 -B -u "$here/checks.py" "$package" "$tools/image" "$work" "$cgroup" &
-namespaces=$!
-status=0
-wait "$namespaces" || status=$?
-namespaces=
-exit "$status"
+export PYTHONPATH=$here/.. AWS_EC2_METADATA_DISABLED=true
+mapfile -t scenarios < <(python3 -B "$here/checks.py" --list)
+if (($#)); then scenarios=("$@"); fi
+failed=()
+for scenario in "${scenarios[@]}"; do
+    mkdir "$work/hosts"
+    unshare --net --mount --pid --fork --kill-child --mount-proc \
+        python3 -B -u "$here/checks.py" "$scenario" "$package" "$tools/image" "$work/hosts" "$cgroup" &
+    namespaces=$!
+    wait "$namespaces" || failed+=("$scenario")
+    namespaces=
+    rm -rf --one-file-system "$work/hosts"
+done
+((${#failed[@]} == 0)) || { echo "FAILED: ${failed[*]}" >&2; exit 1; }
