@@ -112,6 +112,15 @@ groups:
           summary: No backup of {{ $labels.instance }} is recorded
           runbook_url: docs/troubleshooting.md#entanglebackupmissing
 
+      - alert: EntangleScheduledBackupFailing
+        expr: entangle_backup_task_failures > 0 or entangle_backup_task_overdue == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The scheduled {{ $labels.task }} of {{ $labels.instance }} has failed or is overdue
+          runbook_url: docs/troubleshooting.md#entanglescheduledbackupfailing
+
       - alert: EntangleBackupKeyChanged
         expr: entangle_backup_key_changed == 1
         for: 30m

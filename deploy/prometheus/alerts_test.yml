@@ -176,6 +176,26 @@ tests:
               summary: No backup of bad is recorded
               runbook_url: docs/troubleshooting.md#entanglebackupmissing
 
+  - name: EntangleScheduledBackupFailing
+    interval: 1m
+    input_series:
+      - { series: 'entangle_backup_task_failures{instance="bad",task="backup"}', values: 2+0x90 }
+      - { series: 'entangle_backup_task_overdue{instance="bad",task="drill"}', values: 1+0x90 }
+      - { series: 'entangle_backup_task_failures{instance="good",task="backup"}', values: 0+0x90 }
+      - { series: 'entangle_backup_task_overdue{instance="good",task="backup"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleScheduledBackupFailing
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, task: backup }
+            exp_annotations:
+              summary: The scheduled backup of bad has failed or is overdue
+              runbook_url: docs/troubleshooting.md#entanglescheduledbackupfailing
+          - exp_labels: { severity: warning, instance: bad, task: drill }
+            exp_annotations:
+              summary: The scheduled drill of bad has failed or is overdue
+              runbook_url: docs/troubleshooting.md#entanglescheduledbackupfailing
+
   - name: EntangleBackupKeyChanged
     interval: 1m
     input_series:

@@ -1,5 +1,6 @@
-//! Background jobs, the plan, the record of the last backup, and the requests that override a check of the cluster's health.
+//! Background jobs, the plan, backups, and the requests that override a check of the cluster's health.
 
+use api::backups::{BackupSecrets, Backups, DrillReport, NewSchedule, RunRequest, Task, WrittenKit};
 use api::cluster::{Maintenance, Members};
 use api::disks::{DiskChange, Disks};
 use api::health::{BackupKey, ClusterHealth, CompletedBackup};
@@ -40,5 +41,43 @@ impl Api<'_> {
     /// Like [`Api::change_disk`], but begins a drain even if the other disks are too few for an erasure code.
     pub async fn force_disk_change(self, request: &DiskChange) -> Result<Parsed<Disks>, Error> {
         self.call(with_body(native(Method::POST, "disks").query("force", "true"), request)?).await
+    }
+}
+
+/// The backups that the cluster takes of itself. Releases before 0.6.0 lack these routes.
+impl Api<'_> {
+    /// The schedule, its runs and its problems. The response has no secret.
+    pub async fn backup_schedule(self) -> Result<Parsed<Backups>, Error> {
+        self.call(native(Method::GET, "backup-schedule")).await
+    }
+
+    /// Sets the schedule. The node first tries a repository that is new, which can take 30 s.
+    pub async fn set_backup_schedule(self, request: &NewSchedule) -> Result<Parsed<Backups>, Error> {
+        self.send(Method::PUT, "backup-schedule", request).await
+    }
+
+    /// Removes the schedule and the repository's credentials. The backups and the backup key stay.
+    pub async fn remove_backup_schedule(self) -> Result<Parsed<Backups>, Error> {
+        self.call(native(Method::DELETE, "backup-schedule")).await
+    }
+
+    /// Makes a task due, and returns without waiting for it.
+    pub async fn run_backup_task(self, task: Task) -> Result<Parsed<Backups>, Error> {
+        self.send(Method::POST, "backup-schedule/run", &RunRequest { task }).await
+    }
+
+    /// The backup key and the repository's credentials, for an administrator.
+    pub async fn backup_secrets(self) -> Result<Parsed<BackupSecrets>, Error> {
+        self.call(native(Method::POST, "backup-schedule/secrets")).await
+    }
+
+    /// Records that a recovery kit was written.
+    pub async fn record_kit(self, kit: &WrittenKit) -> Result<Parsed<Backups>, Error> {
+        self.send(Method::POST, "backup-schedule/kit", kit).await
+    }
+
+    /// Records a drill that was run by hand.
+    pub async fn record_drill(self, drill: &DrillReport) -> Result<Parsed<Backups>, Error> {
+        self.send(Method::POST, "backup-schedule/drill", drill).await
     }
 }

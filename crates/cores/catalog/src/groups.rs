@@ -5,6 +5,7 @@ pub mod exchange;
 mod lookup;
 pub mod moves;
 pub mod recovery;
+pub mod schedule;
 pub(crate) mod subject;
 
 pub(crate) use lookup::{directory, generation};

@@ -74,6 +74,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_REVERSIBLE_HISTORY;
         }
         Op::History(_) => return LOGIC_WITH_HISTORY,
+        Op::Group(op) if matches!(**op, GroupOp::Schedule(_)) => return LOGIC_WITH_BACKUP_SCHEDULES,
         Op::Group(op) if recovers_root(op) => return LOGIC_WITH_ROOT_RECOVERY,
         Op::Group(op)
             if matches!(**op, GroupOp::Rejoin { .. } | GroupOp::Adopt(_) | GroupOp::Quarantine | GroupOp::Release) =>

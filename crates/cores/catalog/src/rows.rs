@@ -23,6 +23,7 @@ mod moves;
 pub(crate) mod notify;
 mod object;
 mod recovery;
+mod schedule;
 mod storage;
 
 pub use bucket::{BucketRow, DocumentRow, LifecycleRow, RetainedQuotaRow, SettingsRow};
@@ -40,6 +41,7 @@ pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
 pub use recovery::Freshness;
 pub(crate) use recovery::{Heard, RecoveryRow, StampRow};
+pub use schedule::{KitRecord, RunRecord, ScheduleRow, TaskState};
 pub(crate) use storage::LostChunksRow;
 pub use storage::TakeoverRow;
 pub use storage::{AcceptedLoss, ArchiveRow, FormerRetention, InheritedRow, RuleRow, SegmentRow, StorageRow, VaultRow};

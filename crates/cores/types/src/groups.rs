@@ -272,6 +272,9 @@ pub enum GroupOp {
     /// Lets a restored root continue without the rows of a silent group. From cluster version 9 on.
     #[n(25)]
     Skip(#[n(0)] GroupId),
+    /// Changes the backup schedule, or the record of its runs. From cluster version 9 on.
+    #[n(26)]
+    Schedule(#[n(0)] Box<crate::backups::ScheduleChange>),
 }
 
 impl From<GroupOp> for Op {

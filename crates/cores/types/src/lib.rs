@@ -7,6 +7,7 @@
 pub mod archive;
 pub mod arena;
 pub mod attributes;
+pub mod backups;
 pub mod command;
 pub mod error;
 pub mod fact;

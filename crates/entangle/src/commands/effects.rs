@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::{erase, members, snapshot};
 use crate::cli::{
     BackupCommand, BucketCommand, ClusterCommand, ClusterRotateKeysArgs, Command, DiskCommand, GroupCommand,
-    KeysCommand, LedgerCommand, RemoteArgs, RolesCommand, TargetCommand, VaultCommand,
+    KeysCommand, LedgerCommand, RemoteArgs, RolesCommand, ScheduleCommand, TargetCommand, VaultCommand,
 };
 use crate::console::{Console, counted, escaped, wrap};
 use crate::exit::Failure;
@@ -63,6 +63,10 @@ pub(super) fn cluster_line(remote: &Remote) -> String {
 fn connection(command: &Command) -> Option<&RemoteArgs> {
     Some(match command {
         Command::Snapshot(command) => snapshot::effects::connection(command)?,
+        Command::Backup(BackupCommand::Schedule(command)) => match &**command {
+            ScheduleCommand::Set(args) => &args.remote,
+            _ => return None,
+        },
         Command::Erase(args) => &args.remote,
         Command::Cluster(ClusterCommand::Revoke(args)) => &args.remote,
         Command::Cluster(ClusterCommand::RotateKeys(args)) => &args.remote,
@@ -189,6 +193,17 @@ fn of_stored_data(command: &Command) -> Option<Effect> {
             ),
             "Back up, and delete the older backups?",
         ),
+        Command::Backup(BackupCommand::Schedule(command)) => {
+            let ScheduleCommand::Set(args) = &**command else { return None };
+            Effect::new(
+                format!(
+                    "After each backup, the repository keeps only the newest {}. Older ones are deleted, also those that \
+                     it has now.",
+                    counted(args.keep?.get().into(), "backup", "backups")
+                ),
+                "Set this schedule?",
+            )
+        }
         Command::Bucket(BucketCommand::Uploads(args)) if args.abort => {
             let which = match args.idle?.as_secs() {
                 0 => "including running ones".to_owned(),

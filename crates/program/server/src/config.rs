@@ -8,6 +8,7 @@ use frontend::PortsConfig;
 use mesh::links::Routing;
 use node::NodeConfig;
 
+use crate::backups::Worker;
 use crate::cluster::{DEFAULT_PORT, QkdConfig};
 
 /// Configuration of a node, its HTTP ports and its mesh endpoint.
@@ -23,6 +24,8 @@ pub struct ServerConfig {
     pub root_key: Option<Credentials>,
     /// Buckets to create if they are missing.
     pub buckets: Vec<String>,
+    /// Runs the tasks of the backup schedule. Without one, this member runs none, and they become overdue while it is on duty.
+    pub backup_worker: Option<Worker>,
 }
 
 impl ServerConfig {
@@ -35,6 +38,7 @@ impl ServerConfig {
             mesh: MeshConfig::default(),
             root_key: None,
             buckets: Vec::new(),
+            backup_worker: None,
         }
     }
 }

@@ -7,6 +7,7 @@
 // The future of a request nests too deeply for the default limit when the compiler checks that it is `Send`.
 #![recursion_limit = "256"]
 
+pub mod backups;
 mod buckets;
 pub mod cluster;
 pub mod credentials;

@@ -13,7 +13,7 @@ use crate::cluster::{self, Links};
 use crate::config::ServerConfig;
 use crate::error::{ServerError, Stopped};
 use crate::root_key::{self, RootKey};
-use crate::{buckets, key_recovery, policy, witness};
+use crate::{backups, buckets, key_recovery, policy, witness};
 
 /// A running node and its HTTP ports. Call [`Server::stop`] to shut it down in order.
 pub struct Server {
@@ -25,7 +25,7 @@ pub struct Server {
     serving: JoinHandle<()>,
     /// `None` for a single node.
     links: Option<Links>,
-    /// Stores the root key, updates the policy file, delivers events and asks witnesses.
+    /// Stores the root key, updates the policy file, delivers events, asks witnesses and runs scheduled backups.
     tasks: JoinSet<()>,
 }
 
@@ -114,6 +114,9 @@ impl Server {
         policy::write(&keys, &node.policy())?;
         tasks.spawn(node.run_job("trust-file", move |node| policy::follow(keys.clone(), node)));
         tasks.spawn(events::dispatch(node.clone()));
+        if let Some(worker) = &config.backup_worker {
+            backups::start(node, worker, &ports.forwarded(), &mut tasks);
+        }
         witness::ask(node, &mut tasks);
         Ok((Self { tasks, ..Self::run(node.clone(), ports) }, root_key))
     }

@@ -18,6 +18,7 @@ mod open_enum;
 
 pub mod audit;
 pub mod autopilot;
+pub mod backups;
 pub mod buckets;
 pub mod check;
 pub mod cluster;

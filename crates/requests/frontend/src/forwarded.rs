@@ -1,6 +1,7 @@
 //! The member's end of the streams from gateways and from other groups. Their requests are served like those of its own S3 port.
 
 mod batches;
+mod local;
 mod parked;
 
 use std::convert::Infallible;

@@ -1,6 +1,7 @@
 //! Facts: what the ledger is told of a command. Names and words are cut to what a side record can hold; only
 //! a command that is refused for its length has any that are longer.
 
+use types::backups::ScheduleChange;
 use types::command::{Command, CopyObject, Op, Operate, PutObject, Told, Versioning};
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
 use types::groups::{GroupOp, MoveStep, RowPage};
@@ -365,6 +366,11 @@ fn group_key(op: &GroupOp) -> String {
         }
         GroupOp::BeginBackup(_) => "backup/begin".to_owned(),
         GroupOp::CompleteBackup(..) => "backup/complete".to_owned(),
+        GroupOp::Schedule(change) => match **change {
+            ScheduleChange::Set { .. } | ScheduleChange::Remove => "backup/schedule".to_owned(),
+            ScheduleChange::RecordKit { .. } => "backup/kit".to_owned(),
+            _ => "backup/run".to_owned(),
+        },
         GroupOp::Move { bucket, .. } => format!("move/{}", clip(bucket, BUCKET_NAME_LEN_MAX)),
         GroupOp::Confirm(report) => format!("group/{}", report.group),
         GroupOp::Adopt(adoption) => format!("group/{}", adoption.report.group),
@@ -451,6 +457,17 @@ fn without_secrets(command: &Command) -> Command {
     if let Op::Group(op) = &mut command.op {
         match &mut **op {
             GroupOp::CompleteBackup(_, secret) => secret.clear(),
+            GroupOp::Schedule(change) => match &mut **change {
+                ScheduleChange::Set { sealed_key, sealed_credentials, .. } => {
+                    sealed_key.clear();
+                    sealed_credentials.clear();
+                }
+                // An erasure would not find the names of objects in these texts.
+                ScheduleChange::End { result, .. } | ScheduleChange::ReportDrill { result, .. } => {
+                    result.error.iter_mut().chain(&mut result.warning).for_each(String::clear);
+                }
+                _ => {}
+            },
             GroupOp::Deliver { delivery, .. } => delivery.items.iter_mut().for_each(|item| item.rows.clear()),
             // An erasure would not find the keys in a page.
             GroupOp::Move { step: MoveStep::Store(page), .. } => {

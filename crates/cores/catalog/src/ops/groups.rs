@@ -1,7 +1,7 @@
 //! `*` The commands for several groups.
 //!
-//! The root executes `adopt`, `backups`, `directory`, `expected`, `lost`, `merge`, `recovery` and `tasks`. The other groups
-//! execute `deliver`, `shard` and `purge`. All of them execute `holding`, `kept`, `legacy`, `marks` and `moves`.
+//! The root executes `adopt`, `backups`, `directory`, `expected`, `lost`, `merge`, `recovery`, `schedule` and `tasks`. The other
+//! groups execute `deliver`, `shard` and `purge`. All of them execute `holding`, `kept`, `legacy`, `marks` and `moves`.
 
 mod adopt;
 mod backups;
@@ -17,6 +17,7 @@ mod merge;
 mod moves;
 mod purge;
 mod recovery;
+mod schedule;
 mod shard;
 mod tasks;
 mod validate;
@@ -50,6 +51,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (None, GroupOp::Disinherit { group, deleted }) => directory::disinherit(run, *group, *deleted)?,
         (None, GroupOp::BeginBackup(created_ms)) => backups::begin(run, *created_ms)?,
         (None, GroupOp::CompleteBackup(created_ms, secret)) => backups::complete(run, *created_ms, secret.clone())?,
+        (None, GroupOp::Schedule(change)) => schedule::apply(run, change)?,
         (None, &GroupOp::RemoveLost { group, silent_s, drops_shards }) => {
             return lost::remove(run, group, silent_s, drops_shards, fact);
         }

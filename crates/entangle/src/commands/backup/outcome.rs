@@ -84,6 +84,26 @@ impl Outcome {
         self.verified.as_ref().is_some_and(|verified| !verified.damaged.is_empty())
     }
 
+    /// Why the run has failed in this repository, in one line.
+    pub(super) fn defect(&self) -> Option<String> {
+        let mut rows = Vec::new();
+        let mut head = self.defects(&mut rows)?.trim_end_matches('.').to_owned();
+        head[..1].make_ascii_lowercase();
+        Some(match rows.first() {
+            Some((label, first)) => format!("{head} ({label}: {first})"),
+            None => head,
+        })
+    }
+
+    /// What `--keep` has left although it is old enough to go.
+    pub(super) fn undeleted(&self) -> Option<String> {
+        match self.deleted.as_ref()? {
+            Deleted::Done(_) => self.left.first().map(|left| format!("not deleted: {left}")),
+            Deleted::Skipped(reason) => Some(format!("no old backup was deleted, because {reason}")),
+            Deleted::Failed(failure) => Some(format!("old backups could not be deleted: {failure}")),
+        }
+    }
+
     pub(super) fn report(self, console: Console) -> Result<Report, Failure> {
         let taken = &self.taken;
         let mut rows = describe(&taken.backup);

@@ -22,6 +22,17 @@ use crate::commands::folder::show;
 use crate::console::Console;
 use crate::progress::Progress;
 
+/// What a verification reads back.
+#[derive(Clone)]
+pub(super) enum Extent {
+    /// All kept backups, except for what this run has written.
+    Kept,
+    /// That too.
+    Everything,
+    /// What the new backup adds to the verified backup with this ID.
+    Additions(Option<String>),
+}
+
 /// The backups at `--to`, divided into those that stay and those that go.
 pub(super) struct Retention<'a> {
     args: &'a BackupArgs,
@@ -80,12 +91,27 @@ impl<'a> Retention<'a> {
         &mut self,
         main: &mut Outcome,
         others: &mut [&mut Outcome],
+        extent: &Extent,
         service: Option<KeyService>,
     ) -> Result<(), RepositoryError> {
+        let mut parts_of_base = Vec::new();
+        match extent {
+            Extent::Kept => {}
+            Extent::Everything => {
+                main.taken.distrust_writes();
+                others.iter_mut().for_each(|other| other.taken.distrust_writes());
+            }
+            Extent::Additions(base) => {
+                let all = self.kept.iter().map(|(backup, _)| backup).chain(self.expired.values());
+                let bases = all.filter(|backup| Some(&backup.id) == base.as_ref());
+                parts_of_base.extend(bases.flat_map(|backup| backup.other_groups.clone()));
+                self.kept.retain(|(backup, _)| backup.id == main.taken.backup.id);
+            }
+        }
         let mut needs_of_parts = BTreeMap::new();
-        let damaged_parts = self.verify_parts(others, &mut needs_of_parts).await?;
+        let damaged_parts = self.verify_parts(others, (extent, &parts_of_base), &mut needs_of_parts).await?;
         let ids = self.kept.iter().map(|(backup, _)| backup.id.clone()).collect();
-        let mut verified = check(&main.repository, Some(&main.taken), &ids, self.console).await?;
+        let mut verified = check(&main.repository, Some(&main.taken), (&ids, extent), self.console).await?;
         for (backup, gaps) in &self.kept {
             for gap in gaps {
                 if gap.is_damage {
@@ -212,6 +238,7 @@ impl<'a> Retention<'a> {
     async fn verify_parts(
         &mut self,
         others: &mut [&mut Outcome],
+        (extent, parts_of_base): (&Extent, &[GroupBackup]),
         needs: &mut BTreeMap<(u32, String), Needs>,
     ) -> Result<BTreeMap<(u32, String), DamagedBackup>, RepositoryError> {
         let mut needed: BTreeMap<(u32, PathBuf), (Repository, BTreeSet<String>)> = BTreeMap::new();
@@ -223,7 +250,10 @@ impl<'a> Retention<'a> {
         let mut damaged = BTreeMap::new();
         for ((group, url), (repository, ids)) in needed {
             let outcome = others.iter_mut().find(|other| other.url == url);
-            let verified = check(&repository, outcome.as_ref().map(|other| &other.taken), &ids, self.console).await?;
+            let base = parts_of_base.iter().find(|part| part.id == group).and_then(|part| part.backup.clone());
+            let extent = if matches!(extent, Extent::Additions(_)) { Extent::Additions(base) } else { extent.clone() };
+            let taken = outcome.as_ref().map(|other| &other.taken);
+            let verified = check(&repository, taken, (&ids, &extent), self.console).await?;
             needs.extend(verified.needs.iter().map(|(id, needs)| ((group, id.clone()), needs.clone())));
             damaged.extend(verified.damaged.iter().map(|part| ((group, part.id.clone()), part.clone())));
             if let Some(outcome) = outcome {
@@ -272,10 +302,18 @@ fn describe_last(url: &Path, id: &str) -> String {
 async fn check(
     repository: &Repository,
     taken: Option<&Taken>,
-    ids: &BTreeSet<String>,
+    (ids, extent): (&BTreeSet<String>, &Extent),
     console: Console,
 ) -> Result<Verified, RepositoryError> {
     let mut progress = Progress::new(&console);
+    if let (Extent::Additions(base), Some(new)) = (extent, ids.last()) {
+        let mut verified =
+            repository::verify_additions(repository, new, base.as_deref(), &mut |step| show(&mut progress, &step))
+                .await?;
+        // The damaged manifest of an older backup does not fail this one. It still keeps all from being deleted.
+        verified.damaged.retain(|damaged| damaged.id == *new);
+        return Ok(verified);
+    }
     repository::verify(repository, taken, &|id| ids.contains(id), &mut |step| show(&mut progress, &step)).await
 }
 

@@ -11,7 +11,7 @@ use recovery::repository::{
 
 use super::layout::Layout;
 use super::outcome::{Deleted, Outcome};
-use super::retention::Retention;
+use super::retention::{Extent, Retention};
 use super::{absolute_url, open_group};
 use crate::cli::BackupArgs;
 use crate::commands::folder::show;
@@ -29,11 +29,12 @@ type Target = Result<(PathBuf, Destination), Failure>;
 /// By the number of the group.
 type Targets = BTreeMap<u32, Target>;
 
-/// The groups that the cluster had when the snapshots were taken, and their backups.
-struct Copied {
-    groups: Vec<GroupName>,
-    main: Result<Outcome, Failure>,
-    others: Vec<Result<Outcome, Failure>>,
+/// The groups that the cluster had when the snapshots were taken, and what a run has done in the repository of each.
+pub(super) struct Performed {
+    pub(super) groups: Vec<GroupName>,
+    /// That of the first group.
+    pub(super) main: Result<Outcome, Failure>,
+    pub(super) others: Vec<Result<Outcome, Failure>>,
 }
 
 pub(super) struct Run<'a> {
@@ -51,6 +52,18 @@ pub(super) struct Run<'a> {
 impl<'a> Run<'a> {
     /// The first of `groups` is the *main* one, which goes to `--to`: the root, or the one that `--group` names.
     pub(super) async fn execute(&self, groups: Vec<GroupName>) -> Result<Report, Failure> {
+        let extent = self.args.verify.then_some(Extent::Kept);
+        let Performed { groups, main, others } = Box::pin(self.perform(groups, extent)).await?;
+        let main = main.and_then(|main| main.report(self.console));
+        if others.is_empty() {
+            return main;
+        }
+        let reports = std::iter::once(main).chain(others.into_iter().map(|other| other?.report(self.console)));
+        Ok(every_group::combine(groups.into_iter().zip(reports).collect(), self.console))
+    }
+
+    /// [`Run::execute`] without its report. Without an `extent`, nothing is verified.
+    pub(super) async fn perform(&self, groups: Vec<GroupName>, extent: Option<Extent>) -> Result<Performed, Failure> {
         if self.is_quarantined {
             refuse_live_repository(&self.args.to, &self.repository).await?;
             for group in groups.iter().skip(1) {
@@ -59,26 +72,22 @@ impl<'a> Run<'a> {
             }
         }
         let work = Box::pin(async {
-            let Copied { groups, main, mut others } = self.take_all(groups).await?;
-            let main = async { self.review(main?, &mut others).await }.await;
+            let Performed { groups, main, mut others } = self.take_all(groups).await?;
+            let main = async { self.review(main?, &mut others, extent).await }.await;
             Ok::<_, Failure>((groups, main, others))
         });
         // Until the root's manifest names the new parts, only this lock keeps another run from deleting them.
         let taken = repository::without_pruning(&self.repository, work).await;
         let (groups, main, mut others) = taken.map_err(|error| Failure::from(&error))??;
         let main = match main {
-            Ok((main, retention)) => self.conclude(main, retention, &mut others).await.report(self.console),
+            Ok((main, retention)) => Ok(self.conclude(main, retention, &mut others).await),
             Err(failure) => Err(failure),
         };
-        if others.is_empty() {
-            return main;
-        }
-        let reports = std::iter::once(main).chain(others.into_iter().map(|other| other?.report(self.console)));
-        Ok(every_group::combine(groups.into_iter().zip(reports).collect(), self.console))
+        Ok(Performed { groups, main, others })
     }
 
     /// Takes the snapshots of all groups until they fit together, and then copies them. A group that fails does not stop the others.
-    async fn take_all(&self, mut groups: Vec<GroupName>) -> Result<Copied, Failure> {
+    async fn take_all(&self, mut groups: Vec<GroupName>) -> Result<Performed, Failure> {
         let mut targets = Targets::new();
         for _ in 0..ATTEMPTS_MAX {
             let before = if self.args.remote.group.is_some() { None } else { Some(Layout::read(self.remote).await) };
@@ -109,7 +118,7 @@ impl<'a> Run<'a> {
         sessions: &[Session<'_>],
         targets: &mut Targets,
         before: Option<Result<Layout, Failure>>,
-    ) -> Result<Option<Copied>, Failure> {
+    ) -> Result<Option<Performed>, Failure> {
         let (first, rest) = groups.split_first().ok_or_else(|| Failure::failed("the node names no group"))?;
         let begun = rest.iter().zip(&sessions[1..]).map(|(group, session)| begin(session, &targets[&group.id]));
         let held = join_all(begun).await;
@@ -134,7 +143,7 @@ impl<'a> Run<'a> {
             others.push(result);
         }
         let main = self.copy(main, &targets[&first.id], records).await;
-        Ok(Some(Copied { groups: groups.to_vec(), main, others }))
+        Ok(Some(Performed { groups: groups.to_vec(), main, others }))
     }
 
     /// Decides which backups are kept, and verifies them.
@@ -142,17 +151,18 @@ impl<'a> Run<'a> {
         &self,
         mut main: Outcome,
         others: &mut [Result<Outcome, Failure>],
+        extent: Option<Extent>,
     ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
-        if !self.args.verify && self.args.keep.is_none() {
+        if extent.is_none() && self.args.keep.is_none() {
             return Ok((main, None));
         }
-        let (id, flag) = (main.taken.backup.id.clone(), if self.args.verify { "--verify" } else { "--keep" });
+        let (id, flag) = (main.taken.backup.id.clone(), if extent.is_some() { "--verify" } else { "--keep" });
         let failed =
             |error: RepositoryError| Failure::failed(format!("the backup {id} is written, but {flag} failed: {error}"));
         let mut retention = Retention::plan(self.args, &main, self.console).await.map_err(failed)?;
-        if self.args.verify {
+        if let Some(extent) = extent {
             let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
-            retention.verify(&mut main, &mut others, self.service.clone()).await.map_err(failed)?;
+            retention.verify(&mut main, &mut others, &extent, self.service.clone()).await.map_err(failed)?;
         }
         Ok((main, Some(retention)))
     }

@@ -4,6 +4,7 @@ mod activity;
 mod archive;
 mod audit;
 mod autopilot;
+pub(crate) mod backup_schedule;
 mod directory;
 pub(crate) mod disks;
 mod groups;
@@ -33,7 +34,7 @@ mod storage;
 pub(crate) mod upkeep;
 mod vaults;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
@@ -100,6 +101,7 @@ struct Running {
     scrub: Mutex<Option<Arc<scrub::Scrub>>>,
     /// The timestamp of the last barrier that a read by time proposed.
     last_barrier: tokio::sync::Mutex<types::Timestamp>,
+    repository_check: OnceLock<backup_schedule::RepositoryCheck>,
 }
 
 impl Node {
@@ -128,6 +130,7 @@ impl Node {
             erasure,
             scrub: Mutex::default(),
             last_barrier: tokio::sync::Mutex::default(),
+            repository_check: OnceLock::new(),
         }))
     }
 

@@ -71,6 +71,8 @@ pub(crate) const UNSWEPT: &str = "unswept";
 pub const SUSPECT: &str = "suspect";
 /// The folder of the chunk cache.
 pub(crate) const CACHE: &str = "cache";
+/// The folder with the temporary copy of a scheduled drill.
+pub const DRILL: &str = "drill";
 
 /// The folders in it.
 const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
@@ -80,8 +82,9 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 17] = [
+    const OTHERS: [&str; 18] = [
         CACHE,
+        DRILL,
         ERASED,
         EVIDENCE,
         HANDOVERS,

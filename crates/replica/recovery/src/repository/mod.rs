@@ -1,7 +1,7 @@
 //! Online backups (`docs/internals/formats/repository.md`).
 //!
 //! A member holds a snapshot and serves its parts ([`node::export`]). The command `entangle backup` reads them and writes what is new to an
-//! encrypted [`Repository`] ([`take()`]), so the cluster sees neither the backup key nor the repository's credentials. [`restore()`]
+//! encrypted [`Repository`] ([`take()`]), so that member needs neither the backup key nor the repository's credentials. [`restore()`]
 //! builds the first node of a new cluster from one backup, and [`BackupBucket`] reads a single bucket out of it.
 
 mod ancestry;
@@ -55,7 +55,7 @@ pub use retries::RetryNotice;
 pub use session::{HeldSnapshot, Session, Source, SourceError, with_sessions};
 pub use spares::Supplier;
 pub use take::{Destination, TakeOptions, Taken, take};
-pub use verify::{DamagedBackup, Verified, verify};
+pub use verify::{DamagedBackup, Verified, verify, verify_additions};
 
 /// Why a backup was not taken, listed, deleted or restored.
 #[derive(Debug, thiserror::Error)]

@@ -67,6 +67,16 @@ pub struct Taken {
     pub(super) checked: Checked,
 }
 
+impl Taken {
+    /// Makes [`verify`](super::verify()) read back the blobs that this backup has written, too.
+    pub fn distrust_writes(&mut self) {
+        self.checked.complete.clear();
+        for name in std::mem::take(&mut self.checked.written) {
+            self.checked.blobs.remove(&name);
+        }
+    }
+}
+
 /// Takes a backup.
 pub async fn take(
     repository: &Repository,
@@ -143,7 +153,7 @@ async fn take_locked(
     let before = format!("{sequence_ms:013}");
     let Relation { continues, diverges } = Box::pin(ancestry::relate(repository, session, &snapshot, &before)).await?;
     let groups = Some(groups).filter(|groups| !groups.is_empty());
-    let Stored { written_bytes, repaired, missing, verified, needs, .. } = copier.stored.into_inner();
+    let Stored { written_bytes, repaired, missing, verified, needs, blobs, .. } = copier.stored.into_inner();
     let manifest = Manifest {
         snapshot,
         keys,
@@ -161,7 +171,9 @@ async fn take_locked(
     repository.put_manifest(&manifest).await?;
     let complete =
         if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
-    let checked = Checked { blobs: verified, complete, needs };
+    let is_written = |name: &u128| blobs.get(name).is_some_and(|(_, modified_ms)| *modified_ms == i64::MAX);
+    let written = verified.iter().copied().filter(is_written).collect();
+    let checked = Checked { blobs: verified, written, complete, needs };
     Ok(Taken {
         backup: manifest.summary(),
         written_bytes,

@@ -47,17 +47,36 @@ pub async fn verify<'a>(
     is_kept: &dyn Fn(&str) -> bool,
     report: Report<'a>,
 ) -> Result<Verified, RepositoryError> {
-    let Checked { blobs, complete, needs } = taken.map(|taken| taken.checked.clone()).unwrap_or_default();
+    let Checked { blobs, complete, needs, .. } = taken.map(|taken| taken.checked.clone()).unwrap_or_default();
     // Only an index tells which of those segments a backup has.
     let complete = complete.iter().filter(|_| needs.is_empty());
     let indexes = complete.map(|index| (index.digest, Default::default())).collect();
     Verifier { repository, intact: blobs, damaged: HashSet::new(), needs, indexes }.run(is_kept, report).await
 }
 
+/// Checks every manifest, and the blobs that the backup `id` adds to the verified backup `base`. Without that backup, it checks
+/// all blobs of `id`. The KMS keys in the result are those of the blobs that were read. The caller holds a lock against pruning.
+#[boxed(?Send)]
+pub async fn verify_additions<'a>(
+    repository: &'a Repository,
+    id: &str,
+    base: Option<&str>,
+    report: Report<'a>,
+) -> Result<Verified, RepositoryError> {
+    let (intact, damaged, needs, indexes) = Default::default();
+    let mut verifier = Verifier { repository, intact, damaged, needs, indexes };
+    if let Some(base) = base {
+        verifier.trust(base, id).await?;
+    }
+    verifier.run(&|other: &str| other == id, report).await
+}
+
 /// What a new backup has read back or written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Checked {
     pub(super) blobs: HashSet<u128>,
+    /// Those of them that were only written.
+    pub(super) written: Vec<u128>,
     /// Indexes whose blobs are all among those.
     pub(super) complete: Vec<Reference>,
     /// The KMS keys of each segment of the catalog that needs any.
@@ -83,6 +102,28 @@ struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
+    /// Takes the blobs of `base` for intact. It reads only the indexes that the backup `id` no longer has.
+    async fn trust(&mut self, base: &str, id: &str) -> Result<(), RepositoryError> {
+        let repository = self.repository;
+        let old = match repository.choose(Some(base)).await {
+            Err(RepositoryError::NoSuchBackup(_) | RepositoryError::WrongKey(_)) => return Ok(()),
+            old => old?,
+        };
+        let new = Reference::parse_all(&repository.choose(Some(id)).await?.indexes)?;
+        let new: HashSet<[u8; 32]> = new.into_iter().map(|index| index.digest).collect();
+        for index in Reference::parse_all(&old.indexes)? {
+            if new.contains(&index.digest) {
+                self.indexes.insert(index.digest, Default::default());
+                continue;
+            }
+            match repository.index(index).await {
+                Err(RepositoryError::Damaged(_)) => {}
+                blobs => self.intact.extend(blobs?.into_iter().map(|blob| repository.name_of(blob))),
+            }
+        }
+        Ok(())
+    }
+
     async fn run(mut self, is_kept: &dyn Fn(&str) -> bool, report: Report<'_>) -> Result<Verified, RepositoryError> {
         let (mut phase, mut verified) =
             (Phase::new(report, "verifying older backups", 0, Unit::Bytes), Verified::default());

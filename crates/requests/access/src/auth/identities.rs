@@ -50,6 +50,11 @@ impl Caller {
         self.0.is_none()
     }
 
+    /// Whether a member has signed the request for a scheduled backup. Its [`Principal`] is that of an anonymous client.
+    pub fn is_scheduled_backup(&self) -> bool {
+        self.session().is_some_and(Session::is_of_backup)
+    }
+
     /// The credentials that signed the request.
     pub fn credentials(&self) -> Option<&Credentials> {
         self.0.as_ref().map(|credential| &*credential.credentials)
@@ -252,7 +257,7 @@ impl Identities {
             (None, Some(role)) if !role.trusts_web_identity(session) => {
                 Err(s3_error!(InvalidToken, "The role no longer trusts the web identity that assumed it."))
             }
-            (None, None) => Err(invalid_token()),
+            (None, None) if !session.is_of_backup() => Err(invalid_token()),
             _ => Ok(CallerRows { key, role }),
         }
     }

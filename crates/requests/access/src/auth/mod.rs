@@ -30,7 +30,7 @@ pub(crate) use claims::{ADDRESS_CLAIMS, Claims, quoted};
 pub use identities::{Caller, Identities, Unsigned};
 pub use login::{Login, SignedIn, presign_get};
 pub use relayed::{Relayed, relay};
-pub use session::Lifetime;
+pub use session::{Lifetime, backup_credentials};
 pub(crate) use session::{Session, SourceKey};
 pub(crate) use trust::{Distrust, Trust};
 

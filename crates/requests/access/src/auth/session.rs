@@ -10,12 +10,37 @@ use catalog::rows::AccessKeyRow;
 use minicbor::{Decode, Encode};
 use node::{Node, Secret};
 use s3s::auth::Credentials;
+use s3wire::request::dates;
 use types::OrderKey;
 use types::identity::{ROLE_PREFIX, WebIdentity};
 
 use crate::limits::SESSION_TOKEN_LEN_MAX;
 
 const VERSION: u8 = 1;
+/// How the access key ID of a scheduled backup begins. STS chooses the IDs of all other sessions, and begins them with `ASIA`.
+const BACKUP_KEY_PREFIX: &str = "BACKUP";
+/// Longer than any backup should take. One that does is resumed with new credentials.
+const BACKUP_SESSION_MS: u64 = 7 * 86_400_000;
+
+/// The access key ID, the secret key and the session token of one scheduled backup. They depend on no access key or role, and
+/// give no right except to the native routes that a backup reads.
+#[must_use]
+pub fn backup_credentials(node: &Node) -> (String, Secret, String) {
+    let session = Session {
+        access_key: format!("{BACKUP_KEY_PREFIX}{}", hex::encode_upper(node::keys::random::<7>())),
+        role: String::new(),
+        role_created: OrderKey::default(),
+        name: String::new(),
+        subject: String::new(),
+        expires_ms: dates::now_ms() + BACKUP_SESSION_MS,
+        policy: None,
+        source: None,
+        provider: None,
+        claims: None,
+    };
+    let (token, secret) = session.issue(node);
+    (session.access_key, secret, token)
+}
 
 /// An assumed role, or a session with the rights of its access key.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -107,10 +132,16 @@ impl Session {
         Some(self.role.as_str()).filter(|role| !role.is_empty())
     }
 
+    /// Whether it comes from [`backup_credentials`].
+    pub(super) fn is_of_backup(&self) -> bool {
+        self.role.is_empty() && self.source.is_none() && self.access_key.starts_with(BACKUP_KEY_PREFIX)
+    }
+
     /// What the ledger and the access log call it. No role name contains a colon, so the sessions of a key named `role` cannot pass
     /// for those of a role.
     pub(super) fn principal_name(&self) -> String {
         match (self.role(), &self.source) {
+            _ if self.is_of_backup() => types::backups::PRINCIPAL.to_owned(),
             (None, Some(source)) => format!("{}/session:{}", source.access_key, self.name),
             _ => format!("{ROLE_PREFIX}{}/{}", self.role, self.subject),
         }

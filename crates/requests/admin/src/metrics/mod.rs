@@ -1,6 +1,7 @@
 //! The metrics of a node, which the admin port exports with those of the S3 port. `docs/metrics.md` lists the names.
 
 mod autopilot;
+mod backups;
 mod catching_up;
 mod groups;
 mod health;
@@ -79,6 +80,7 @@ impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let status = self.0.status();
         autopilot::encode(&status.autopilot, &mut encoder)?;
+        backups::encode(&self.0, &mut encoder)?;
         catching_up::encode(&self.0, &mut encoder)?;
         groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;

@@ -3,6 +3,7 @@
 mod audit;
 mod autopilot;
 mod backup;
+mod backup_schedule;
 mod check;
 mod detached;
 mod disks;
@@ -224,6 +225,7 @@ impl NativeRoutes {
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
             (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,
+            (method, Route::BackupSchedule(part)) => Box::pin(self.backup_schedule(&context, method, part)).await,
             (Method::GET, Route::LastBackup) => self.backup_key(),
             (Method::POST, Route::LastBackup) => Box::pin(self.record_backup(&context)).await,
             (Method::GET, Route::Scrub) => self.scrub_status(),
@@ -296,6 +298,9 @@ impl S3Route for NativeRoutes {
         // An operator must be able to see why a restored root waits, and no group can report to it before its release.
         if !(matches!(route, Route::Release) || (request.method.is_safe() && route.shows_health())) {
             self.node.check_key_is_current(context.caller.name()).map_err(|unknown| error::write(&unknown))?;
+        }
+        if context.caller.is_scheduled_backup() {
+            return if route.serves_backup(&request.method) { Ok(()) } else { Err(s3_error!(AccessDenied)) };
         }
         match route.right().action(&request.method) {
             Some(action) => Box::pin(self.authorizer.authorize_on_cluster(&context, action)).await,

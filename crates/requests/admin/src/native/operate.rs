@@ -10,6 +10,7 @@ use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use types::groups::GroupOp;
 
+use super::keys::accept;
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
@@ -52,7 +53,13 @@ impl NativeRoutes {
         let CompletedBackup { created_ms } = document(context, ("completed backup", SMALL_DOCUMENT_LEN_MAX))?;
         if self.node.cluster_version() >= catalog::LOGIC_WITH_BACKUP_RECORDS {
             let secret = crate::backup_key::sealed_secret(&self.node, context);
-            self.change_groups(context, GroupOp::CompleteBackup(created_ms, secret)).await?;
+            let op = GroupOp::CompleteBackup(created_ms, secret);
+            if context.caller.is_scheduled_backup() {
+                let recorded = self.node.change_groups(context.caller.name(), Vec::new(), op).await;
+                accept(&recorded.map_err(|error| error::write(&error))?)?;
+            } else {
+                self.change_groups(context, op).await?;
+            }
         }
         self.node.record_backup(created_ms).await.map_err(S3Error::internal_error)?;
         json(StatusCode::OK, &crate::documents::cluster_health(self.node.health().cluster))

@@ -1,5 +1,6 @@
 //! The table of native routes: the path of each, its name in logs and metrics, and the right that it needs.
 
+use http::Method;
 use types::Epoch;
 
 use super::ROOT;
@@ -57,6 +58,7 @@ pub(super) enum Route<'a> {
     Tokens,
     Token(&'a str),
     Backup,
+    BackupSchedule(&'a str),
     LastBackup,
     Scrub,
     Storage,
@@ -102,6 +104,7 @@ impl<'a> Route<'a> {
             "gateways" => Self::Gateways,
             "tokens" => Self::Tokens,
             "backup" => Self::Backup,
+            "backup-schedule" => Self::BackupSchedule(""),
             "last-backup" => Self::LastBackup,
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
@@ -139,6 +142,7 @@ impl<'a> Route<'a> {
                 Some(("imports", bucket)) => Self::Import(bucket),
                 Some(("inline-limits", bucket)) => Self::InlineLimit(bucket),
                 Some(("leading-slashes", bucket)) => Self::LeadingSlash(bucket),
+                Some(("backup-schedule", part @ ("run" | "secrets" | "kit" | "drill"))) => Self::BackupSchedule(part),
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,
             },
@@ -176,7 +180,7 @@ impl<'a> Route<'a> {
             Self::Locations | Self::Location(_) => "NativeLocations",
             Self::Members | Self::Upgrade | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
-            Self::Backup | Self::LastBackup => "NativeBackup",
+            Self::Backup | Self::BackupSchedule(_) | Self::LastBackup => "NativeBackup",
             Self::Scrub => "NativeScrub",
             Self::Storage | Self::Disks => "NativeStorage",
             Self::Seal => "NativeSeal",
@@ -221,9 +225,19 @@ impl<'a> Route<'a> {
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
                 Right::Administer
             }
-            Self::LastBackup | Self::Seal => Right::MonitorToRead,
+            Self::LastBackup | Self::Seal | Self::BackupSchedule("") => Right::MonitorToRead,
+            Self::BackupSchedule(_) => Right::Administer,
             Self::KmsKeys | Self::KmsKey(_) => Right::MonitorToRead,
             Self::Upgrade => Right::Administer,
+        }
+    }
+
+    /// Whether a scheduled backup may make this request. It may make no other.
+    pub(super) fn serves_backup(self, method: &Method) -> bool {
+        match self {
+            Self::Status | Self::Groups | Self::GroupNames | Self::Moves => *method == Method::GET,
+            Self::Backup | Self::LastBackup => *method == Method::POST,
+            _ => false,
         }
     }
 
@@ -237,7 +251,7 @@ impl<'a> Route<'a> {
     /// Whether the route shows settings of the cluster, and must respond without a quorum too.
     pub(super) fn reads_local_settings(self) -> bool {
         matches!(self, Self::Members | Self::Zones | Self::Keys | Self::Policy | Self::Handover(_) | Self::LastBackup)
-            || self == Self::Plan
+            || matches!(self, Self::Plan | Self::BackupSchedule(""))
     }
 
     /// Whether a GET shows only the state of the cluster, and nothing of objects, access keys or rules.
@@ -276,6 +290,9 @@ mod tests {
         assert_eq!(Route::of("/_entangle/v1/nothing"), None);
         assert_eq!(Route::of("/_entangle/v2/status"), None);
         assert_eq!(Route::of("/_entangle"), None);
+        assert_eq!(Route::of("/_entangle/v1/backup-schedule/secrets").map(Route::right), Some(Right::Administer));
+        assert!(Route::Backup.serves_backup(&Method::POST) && !Route::Groups.serves_backup(&Method::POST));
+        assert!(!Route::BackupSchedule("secrets").serves_backup(&Method::POST));
         assert!(Route::Checkpoint.is_ledger() && Route::Tile("").is_ledger());
         assert!(!Route::Status.is_ledger() && !Route::Receipt("").is_ledger() && !Route::Keys.is_ledger());
     }

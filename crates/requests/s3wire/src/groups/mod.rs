@@ -77,7 +77,7 @@ pub fn is_root_write(method: &Method, route: &str) -> bool {
     match name {
         _ if method.is_safe() => false,
         "keys" | "roles" | "kms-keys" | "strict" | "rotation" | "last-backup" | "moves" | "locations" => true,
-        "quotas" | "inline-limits" | "leading-slashes" => true,
+        "quotas" | "inline-limits" | "leading-slashes" | "backup-schedule" => true,
         "tokens" => method == Method::DELETE,
         // The root passes these two on to the group whose copy they concern.
         "groups" => !matches!(rest.split_once('/'), Some((_, "adopt" | "purge"))),

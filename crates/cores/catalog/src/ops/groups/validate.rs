@@ -37,6 +37,7 @@ pub(crate) fn check(op: &GroupOp) -> Result<(), Refusal> {
         GroupOp::RemoveLocation(name) if !is_name(name) => Err(GroupRefusal::NoSuchLocation.into()),
         GroupOp::RemoveLost { silent_s, .. } => ensure(*silent_s > 0, "a lost group must be silent for at least 1 s"),
         GroupOp::CompleteBackup(_, secret) => ensure(secret.len() <= SEALED_LEN_MAX, "the sealed secret is too long"),
+        GroupOp::Schedule(change) => super::schedule::check(change),
         GroupOp::Confirm(report) => check_report(report),
         GroupOp::Rejoin { groups, .. } => check_running(groups),
         GroupOp::Adopt(adoption) => check_page(adoption),

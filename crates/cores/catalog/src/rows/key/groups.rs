@@ -4,6 +4,7 @@ use types::groups::OUTBOX_MAX;
 use types::{GroupId, OrderKey};
 
 pub(crate) const BACKUPS: &[u8] = b"Xb";
+pub(crate) const SCHEDULE: &[u8] = b"Xc";
 pub(crate) const DIRECTORY: &[u8] = b"Xd";
 pub(crate) const RECOVERY: &[u8] = b"Xr";
 pub(crate) const ALL_MARKS: &[u8] = b"Xa";

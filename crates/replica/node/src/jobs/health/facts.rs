@@ -14,7 +14,7 @@ use types::command::PutNode;
 use types::state::ReadError;
 
 use super::runbooks::Problem;
-use super::{default_keys, model, moves, promise};
+use super::{backups, default_keys, model, moves, promise};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::Pulses;
@@ -32,6 +32,8 @@ pub(super) struct Facts {
     pub(super) move_problems: Vec<Problem>,
     /// Only in the root, which has the settings of all buckets.
     pub(super) default_key_problem: Option<Problem>,
+    /// Only in the root, which has the schedule.
+    pub(super) backup_problems: Vec<Problem>,
     nodes: Vec<NodeRow>,
     member_reports: BTreeMap<ReplicaId, MemberReport>,
     vault_states: Vec<Vault>,
@@ -54,6 +56,7 @@ impl Facts {
             nodes: group.members.nodes()?,
             report: report.unwrap_or_default(),
             move_problems: group.state.read_shared(moves::problems)?,
+            backup_problems: backups::problems(group)?,
             default_key_problem: if group.cluster.is_root() {
                 group.state.read_shared(default_keys::problem)?
             } else {

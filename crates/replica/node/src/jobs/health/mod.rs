@@ -15,6 +15,7 @@
 //! | `default_keys.rs` | the buckets that cannot use their default KMS key |
 //! | `needed_keys.rs` | the stored versions whose KMS key a member cannot use |
 //! | `moves.rs` | what restores and moves have left for an administrator |
+//! | `backups.rs` | the tasks of the backup schedule that have failed or are overdue |
 //! | `space.rs` | which members are full, and whether repair has space |
 //! | `runbooks.rs` | the page of the manual for each problem |
 //! | `groups.rs` | the health of the other groups, and of the cluster |
@@ -22,6 +23,7 @@
 //! | `survey.rs` | whether the group can give or take a bucket |
 //! | `guards.rs` | whether a drain or a change of members lowers a figure for good |
 
+pub(crate) mod backups;
 mod default_keys;
 mod facts;
 pub(crate) mod groups;

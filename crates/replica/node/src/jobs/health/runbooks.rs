@@ -33,6 +33,7 @@ pub(super) const REGION_LOSS: Runbook = Runbook("docs/health.md#the-loss-of-a-re
 pub(super) const RELAYED: Runbook = Runbook("docs/health.md#members-that-depend-on-a-relay");
 pub(super) const RESTORED_MOVES: Runbook = Runbook("docs/moves.md#backups-and-restores");
 pub(super) const RESTORED_ROOT: Runbook = Runbook("docs/groups.md#a-restored-root");
+pub(super) const SCHEDULED_BACKUPS: Runbook = Runbook("docs/backup.md#when-a-scheduled-task-fails");
 pub(super) const SEALED_KEYS: Runbook = Runbook("docs/encryption.md#states-of-a-seal");
 pub(super) const SLOW_DISK: Runbook = Runbook("docs/runbooks/slow-disk.md");
 pub(super) const UNKNOWN_HEALTH: Runbook = Runbook("docs/health.md#states");

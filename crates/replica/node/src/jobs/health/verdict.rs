@@ -15,15 +15,15 @@ use crate::net::health::{GroupVerdict, RegionLoss, Tolerance};
 pub(super) const PROBLEMS_MAX: usize = 20;
 
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
-    evaluate(group, name, keys::kms_problems)
+    evaluate(group, name, |facts| [keys::kms_problems(facts), facts.backup_problems.clone()].concat())
 }
 
-/// The verdict for a move or the handover of a ledger, which need no KMS key.
+/// The verdict for a move or the handover of a ledger, which need no KMS key and no backup.
 pub(super) fn without_kms_keys(group: &Group, name: String) -> GroupVerdict {
     evaluate(group, name, |_| Vec::new())
 }
 
-fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem>) -> GroupVerdict {
+fn evaluate(group: &Group, name: String, other_problems: fn(&Facts) -> Vec<Problem>) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
     let pulses = pulse::recent(group);
     let sealed = pulses.values().any(|pulse| pulse.seal != SealState::Plain).then_some(true);
@@ -34,7 +34,7 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
             [
                 fault_problems(facts, group),
                 members::job_problems(facts),
-                kms_problems(facts),
+                other_problems(facts),
                 keys::seal_problems(facts),
                 relays::problems(facts),
                 regions::conflict_problems(facts),

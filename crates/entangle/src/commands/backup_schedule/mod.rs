@@ -1,0 +1,199 @@
+//! `entangle backup schedule`, and the work that a node runs for its schedule.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `describe.rs` | the schedule and its runs as text |
+//! | `launch.rs` | the node's side: it starts a worker process for each run |
+//! | `worker.rs` | that process, which runs the code of `entangle backup` and `entangle drill` |
+//! | `guard.rs` | ends the worker when its node is gone, or a drill endangers the node |
+
+mod describe;
+mod guard;
+mod launch;
+mod worker;
+
+use std::path::Path;
+use std::time::Duration;
+
+use api::backups::{Backups, DrillSchedule, NewSchedule, Run, Schedule, Task};
+use serde_json::json;
+
+pub(crate) use self::launch::worker_command;
+pub(crate) use self::worker::check_unused;
+use crate::cli::{ScheduleCommand, ScheduleRunArgs, ScheduleSetArgs};
+use crate::console::{Console, Report};
+use crate::exit::{Exit, Failure};
+use crate::kit::Kit;
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// `--wait` gives up after this many polls in a row without a response.
+const MISSED_POLLS_MAX: u32 = 120;
+
+/// For each provider: its scheme, the variables that hold a secret, and those that go with them.
+const VARIABLES: [(&str, &[&str], &[&str]); 3] = [
+    (
+        "s3://",
+        &["AWS_SECRET_ACCESS_KEY"],
+        &["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION", "AWS_REGION"],
+    ),
+    ("gs://", &["GOOGLE_SERVICE_ACCOUNT_KEY"], &[]),
+    (
+        "az://",
+        &["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET"],
+        &["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_CLIENT_ID", "AZURE_TENANT_ID"],
+    ),
+];
+
+pub(super) async fn run(
+    command: ScheduleCommand,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    Ok(match command {
+        ScheduleCommand::Set(args) => set(&args, console, environment).await?,
+        ScheduleCommand::Show(remote) => {
+            let backups = Remote::open(&remote, environment)?.request(|api| api.backup_schedule()).await?;
+            let text = describe::backups(&backups, console);
+            Report::done(backups.into_json(), text)
+        }
+        ScheduleCommand::Run(args) => start(&args, console, environment).await?,
+        ScheduleCommand::Remove(remote) => {
+            let backups = Remote::open(&remote, environment)?.request(|api| api.remove_backup_schedule()).await?;
+            let text = "No backups are scheduled. The repository is untouched, and the cluster keeps the backup key for a \
+                        later schedule.";
+            Report::done(backups.into_json(), text)
+        }
+        ScheduleCommand::Worker => Box::pin(worker::run(console, environment)).await?,
+    })
+}
+
+/// The variables of a repository's provider as a credentials file; `None` unless one of them holds a secret.
+pub(crate) fn credentials_from(to: &str, environment: &Environment) -> Option<String> {
+    let (_, secrets, others) = VARIABLES.into_iter().find(|(scheme, ..)| to.starts_with(*scheme))?;
+    let value = |name: &str| {
+        // `Environment` has only the variables that commands read themselves.
+        let found =
+            if name.starts_with("AWS_") { environment.get(name).map(str::to_owned) } else { std::env::var(name).ok() };
+        found.filter(|value| !value.is_empty())
+    };
+    let line = |name: &&str| Some(format!("{name}='{}'\n", value(name)?.replace(['\r', '\n'], " ").trim()));
+    secrets.iter().any(|name| value(name).is_some()).then(|| secrets.iter().chain(others).filter_map(line).collect())
+}
+
+async fn set(args: &ScheduleSetArgs, console: Console, environment: &Environment) -> Result<Report, Failure> {
+    let drill = args.drill_every.zip(args.drill_on.clone());
+    let schedule = Schedule {
+        to: args.to.clone(),
+        store_endpoint: args.store_endpoint.clone(),
+        store_region: args.store_region.clone(),
+        shared_directory: args.shared_directory,
+        group_repositories: args.group_repository.iter().cloned().collect(),
+        every_s: args.every.as_secs(),
+        keep: args.keep.map(u32::from),
+        verify_every_s: args.verify_every.map(|every| every.as_secs()),
+        drill: drill.map(|(every, on)| DrillSchedule {
+            every_s: every.as_secs(),
+            on,
+            scratch: args.drill_scratch.clone(),
+        }),
+    };
+    let credentials = args.store_credentials.as_deref().map(|path| read("--store-credentials", path)).transpose()?;
+    let new = NewSchedule {
+        schedule,
+        credentials: credentials.or_else(|| args.member_credentials.then(String::new)),
+        key: args.key_file.as_deref().map(|path| read("--key-file", path)).transpose()?,
+        skip_check: args.skip_check,
+    };
+    let remote = Remote::open(&args.remote, environment)?;
+    let backups = remote.request(|api| api.set_backup_schedule(&new)).await?;
+    let text = format!("{}\n\n{}", console.style.good("The schedule is set."), describe::backups(&backups, console));
+    Ok(Report::done(backups.into_json(), text))
+}
+
+fn read(flag: &str, path: &Path) -> Result<String, Failure> {
+    let refused = |reason: &str| Failure::usage(format!("{flag}: {}: {reason}", path.display()));
+    let text = files::read_text(path).map_err(|error| refused(&error.to_string()))?;
+    if text.trim().is_empty() || text.contains([char::REPLACEMENT_CHARACTER, '\0']) {
+        return Err(refused("it must hold text"));
+    }
+    if Kit::decode(&text).is_ok() {
+        return Err(refused("it is a recovery kit; `entangle kit show --secrets` prints its key and its credentials"));
+    }
+    Ok(text.to_string())
+}
+
+async fn start(args: &ScheduleRunArgs, console: Console, environment: &Environment) -> Result<Report, Failure> {
+    let task = match (args.drill, args.verify) {
+        (true, _) => Task::Drill,
+        (false, true) => Task::Verification,
+        (false, false) => Task::Backup,
+    };
+    let remote = Remote::open(&args.remote, environment)?;
+    let earlier = newest_number(&*remote.request(|api| api.backup_schedule()).await?);
+    let backups = remote.request(|api| api.run_backup_task(task.clone())).await?;
+    if !args.wait {
+        let text = format!("The {task} is due now; `entangle backup schedule show` shows its result.");
+        return Ok(Report::done(backups.into_json(), text));
+    }
+    let run = wait(&remote, &task, earlier).await?;
+    let exit = if run.error.is_some() { Exit::Failed } else { Exit::Done };
+    Ok(Report { exit, text: describe::result(&run, console), json: json!({ "run": run }) })
+}
+
+fn newest_number(backups: &Backups) -> u64 {
+    let tasks = [&backups.backup, &backups.verification, &backups.drill];
+    let running = tasks.into_iter().filter_map(|task| task.running.as_ref());
+    running.chain(&backups.history).map(|run| run.number).max().unwrap_or(0)
+}
+
+/// Waits for the result of a run that has begun after the run `earlier`.
+async fn wait(remote: &Remote, task: &Task, earlier: u64) -> Result<Run, Failure> {
+    let mut missed_polls = 0;
+    loop {
+        tokio::time::sleep(POLL_EVERY).await;
+        let backups = match remote.request(|api| api.backup_schedule()).await {
+            Err(failure) if failure.exit == Exit::Unavailable && missed_polls < MISSED_POLLS_MAX => {
+                missed_polls += 1;
+                continue;
+            }
+            backups => backups?.into_inner(),
+        };
+        missed_polls = 0;
+        let is_scheduled = backups.schedule.is_some_and(|schedule| *task != Task::Drill || schedule.drill.is_some());
+        let status = match task {
+            Task::Drill => backups.drill,
+            Task::Verification => backups.verification,
+            _ => backups.backup,
+        };
+        if let Some(run) = status.last.filter(|run| run.number > earlier && run.member.is_some()) {
+            return Ok(run);
+        }
+        if !is_scheduled || backups.suspended.is_some() {
+            return Err(Failure::failed(format!(
+                "the {task} is no longer scheduled; see `entangle backup schedule show`"
+            )));
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use files::credentials::{CredentialsFile, SECRET_KEY};
+
+    use super::*;
+
+    #[test]
+    fn variables_become_credentials_only_with_a_secret_of_the_provider() {
+        let environment = |pairs: &[(&str, &str)]| {
+            Environment::new(pairs.iter().map(|(name, value)| (name.into(), value.into()))).unwrap()
+        };
+        let whole = environment(&[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "a #b+/=")]);
+        let file = CredentialsFile::parse(&credentials_from("s3://bucket", &whole).unwrap()).unwrap();
+        assert_eq!(file.profile(None).unwrap().get(SECRET_KEY), Some("a #b+/="));
+        assert_eq!(credentials_from("/backups", &whole), None);
+        assert_eq!(credentials_from("s3://bucket", &environment(&[("AWS_REGION", "eu-west-1")])), None);
+    }
+}

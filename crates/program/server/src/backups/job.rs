@@ -1,0 +1,206 @@
+//! The loop of one job: it claims a run in the catalog, gives it to the worker, and records the result.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use catalog::rows::ScheduleRow;
+use frontend::ForwardedRequests;
+use node::clock::{self, poll_pause};
+use node::{DRILL_DIRECTORY, Node, OperateError};
+use tokio::net::TcpListener;
+use types::backups::{NOTE_LEN_MAX, PRINCIPAL, RunResult, Schedule, ScheduleChange, Task};
+use types::state::ReadError;
+
+use super::assignment::{Assignment, BackupWork, DrillWork, Target, Verdict, Work, Worker};
+use super::decide::{Decision, View, decide};
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// A member loses its run after it has been unreachable for this many polls.
+const ABSENT_POLLS_MAX: u32 = 10;
+/// A drill may use as much memory as its member, and at least this.
+const DRILL_MEMORY_LEN_MIN: u64 = 512 << 20;
+
+pub(super) struct Job {
+    node: Node,
+    /// They exclude each other.
+    tasks: &'static [Task],
+    worker: Worker,
+    requests: ForwardedRequests,
+    /// The polls in a row in which the member of the run in progress was unreachable.
+    absent_polls: u32,
+}
+
+impl Job {
+    pub(super) fn new(node: Node, tasks: &'static [Task], worker: Worker, requests: ForwardedRequests) -> Self {
+        Self { node, tasks, worker, requests, absent_polls: 0 }
+    }
+
+    /// A run that fails is no fault of the job: the catalog has its error, its back-off and its effect on health.
+    pub(super) async fn run(mut self) {
+        if self.tasks == [Task::Drill] {
+            // A power cut may have left a copy. If it stays, the next drill reports why.
+            let _ = tokio::fs::remove_dir_all(self.node.config().data.join(DRILL_DIRECTORY)).await;
+        }
+        loop {
+            match Box::pin(self.step()).await {
+                Ok(()) => self.node.job_succeeded(),
+                Err(OperateError::Write(error)) => self.node.job_write_failed(error),
+                Err(OperateError::Read(error)) => self.node.job_failed(&error),
+                Err(refusal) => self.node.job_waits(&refusal),
+            }
+            poll_pause(POLL_EVERY).await;
+        }
+    }
+
+    async fn step(&mut self) -> Result<(), OperateError> {
+        let row = self.node.backup_schedule()?;
+        if row.schedule.is_none() || self.node.is_quarantined() || !self.requests.is_ready() {
+            return Ok(());
+        }
+        let (own, name) = (self.node.replica(), self.name()?);
+        if !self.node.is_present(own) {
+            return Ok(());
+        }
+        let view = View {
+            own,
+            name: name.as_deref(),
+            is_on_duty: self.node.member_for_backups() == Some(own),
+            is_occupant_lost: self.observe_occupant(&row),
+            now_ms: clock::now().wall_ns / 1_000_000,
+        };
+        match decide(&row, self.tasks, &view) {
+            Decision::Wait => Ok(()),
+            Decision::Abandon(number) => self.change(ScheduleChange::Abandon(number)).await,
+            Decision::Begin(task) => {
+                let member = name.unwrap_or_else(|| format!("member {own}"));
+                self.change(ScheduleChange::Begin { task, replica: own, member, revision: row.revision }).await?;
+                Box::pin(self.perform(&row, task)).await
+            }
+        }
+    }
+
+    /// Runs the task that this member has claimed by `row`, unless it loses the claim.
+    async fn perform(&self, row: &ScheduleRow, task: Task) -> Result<(), OperateError> {
+        let (number, name) = (row.revision + 1, task.name());
+        tracing::info!("the scheduled {name} begins");
+        let verdict = tokio::select! {
+            verdict = Box::pin(self.work(row, task)) => verdict.unwrap_or_else(Verdict::failed),
+            () = self.lost(number) => {
+                tracing::warn!("the scheduled {name} is stopped, because the schedule has changed or another member has taken over");
+                return Ok(());
+            }
+        };
+        match &verdict.error {
+            Some(error) => tracing::warn!(error = error.as_str(), "the scheduled {name} has failed"),
+            None => tracing::info!(backup = verdict.backup.as_deref(), "the scheduled {name} has succeeded"),
+        }
+        let ending = if verdict.is_interrupted || (verdict.error.is_some() && !self.requests.is_ready()) {
+            ScheduleChange::Abandon(number)
+        } else {
+            let result = RunResult {
+                backup: verdict.backup,
+                error: verdict.error.map(clip),
+                warning: verdict.warning.map(clip),
+            };
+            ScheduleChange::End { number, result, found_damage: verdict.found_damage }
+        };
+        // The result may have taken hours, so it outlasts a lost quorum.
+        loop {
+            match self.change(ending.clone()).await {
+                Err(OperateError::Write(error)) => self.node.job_write_failed(error),
+                ended => return ended,
+            }
+            poll_pause(POLL_EVERY).await;
+        }
+    }
+
+    /// Returns when the run no longer belongs to this member.
+    async fn lost(&self, number: u64) {
+        let has_ended = || self.node.backup_schedule().is_ok_and(|row| row.running(number).is_none());
+        while !has_ended() && !self.node.is_quarantined() {
+            self.node.job_succeeded();
+            poll_pause(POLL_EVERY).await;
+        }
+    }
+
+    async fn work(&self, row: &ScheduleRow, task: Task) -> Result<Verdict, String> {
+        let secrets = self.node.open_backup_secrets(row).map_err(|error| error.to_string())?;
+        let (schedule, secrets) = row.schedule.as_ref().zip(secrets).ok_or("the schedule has no backup key")?;
+        let target = Target::new(schedule.repositories.clone(), &secrets);
+        let base = row.backup.last_success.as_ref().and_then(|run| run.result.backup.clone());
+        // The cluster may have grown since the schedule was set.
+        let has_others = self.node.membership().holders().len() > 1;
+        if has_others && schedule.repositories.has_directory() && !schedule.shared_directory {
+            return Err(
+                "the repository is a directory of one member, and the cluster has several; use a bucket, or mount \
+                        one directory everywhere and say so with --shared-directory or `shared_directory = true`"
+                    .to_owned(),
+            );
+        }
+        if task == Task::Drill {
+            let work = Work::Drill(self.drill(schedule, base)?);
+            return Ok((self.worker.0)(Assignment { target, work }).await);
+        }
+        let unusable =
+            |error: std::io::Error| format!("the member cannot serve the backup on a loopback port: {error}");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(unusable)?;
+        let (access_key, secret, token) = self.requests.backup_credentials();
+        let verifies_all = task == Task::Verification;
+        // As with `backup --verify`, nothing is deleted while a backup may be damaged.
+        let keep = schedule.keep.filter(|_| verifies_all || row.verification.failures == 0);
+        let work = Work::Backup(BackupWork {
+            address: listener.local_addr().map_err(unusable)?,
+            credentials: (access_key, secret.expose().to_owned(), token),
+            keep,
+            verifies_all,
+            base,
+        });
+        let mut verdict = tokio::select! {
+            verdict = (self.worker.0)(Assignment { target, work }) => verdict,
+            error = self.requests.serve_local(listener) => return Err(unusable(error)),
+        };
+        if keep != schedule.keep {
+            verdict.warning.get_or_insert_with(|| "nothing is deleted until a verification succeeds".to_owned());
+        }
+        Ok(verdict)
+    }
+
+    fn drill(&self, schedule: &Schedule, backup: Option<String>) -> Result<DrillWork, &'static str> {
+        if self.node.membership().is_arbiter(self.node.replica()) {
+            return Err("its member is an arbiter, which has no space for a drill; name a full member");
+        }
+        let config = self.node.config();
+        let directory = match schedule.drill.as_ref().and_then(|drill| drill.scratch.as_deref()) {
+            Some(scratch) => Path::new(scratch).join(format!("entangle-scheduled-drill-{}", self.node.cluster())),
+            None => config.data.join(DRILL_DIRECTORY),
+        };
+        // The drill must stop before the member refuses writes.
+        let free_len_min = config.reserve_len.saturating_mul(2);
+        Ok(DrillWork { backup, directory, free_len_min, memory_len_max: config.memory_len.max(DRILL_MEMORY_LEN_MIN) })
+    }
+
+    /// Returns whether the member of the run in progress is lost.
+    fn observe_occupant(&mut self, row: &ScheduleRow) -> bool {
+        let run = self.tasks.iter().find_map(|task| row.occupant(*task));
+        let absent = run.and_then(|run| Some(run.member.as_ref()?.0)).filter(|member| !self.node.is_present(*member));
+        self.absent_polls = if absent.is_some() { self.absent_polls.saturating_add(1) } else { 0 };
+        absent.is_some_and(|member| self.absent_polls > ABSENT_POLLS_MAX || !self.node.membership().has(member))
+    }
+
+    /// `None` for a single node.
+    fn name(&self) -> Result<Option<String>, ReadError> {
+        let own = self.node.replica();
+        let label = self.node.nodes()?.into_iter().find(|row| row.node.member.replica == own).map(|row| row.node.label);
+        Ok(label.or_else(|| (self.node.membership().members != [own]).then(|| format!("member {own}"))))
+    }
+
+    async fn change(&self, change: ScheduleChange) -> Result<(), OperateError> {
+        self.node.change_backup_schedule(PRINCIPAL, Vec::new(), change).await
+    }
+}
+
+fn clip(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(NOTE_LEN_MAX));
+    text
+}
