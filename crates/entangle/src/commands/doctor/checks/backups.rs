@@ -13,7 +13,7 @@ use crate::when;
 const BACKUP_AGE_S_MAX: u64 = 2 * DAY_S;
 const DRILL_AGE_S_MAX: u64 = 30 * DAY_S;
 
-const BACKUPS: &str = "docs/backup.md";
+const BACKUPS: &str = "docs/backup.md#schedule-backups";
 const DRILLS: &str = "docs/backup.md#run-a-drill";
 const KIT: &str = "docs/production.md#4-store-the-recovery-kit";
 const BACK_UP: &str = "entangle backup --to URL --key-file FILE --verify";
