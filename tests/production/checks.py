@@ -31,10 +31,13 @@ def main(scenario: str, package: Path, image: Path, directory: Path, cgroup: Pat
     network = Network(image, directory, cgroup)
     try:
         with store.serving(directory):
-            SCENARIOS[scenario](Deployment(network, package))
+            deployment = Deployment(network, package)
+            SCENARIOS[scenario](deployment)
     except Exception:
         network.print_journals()
         raise
+    if deployment.differences:
+        sys.exit("\n".join(deployment.differences))
     announce(f"{scenario} has passed")
 
 

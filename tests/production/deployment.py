@@ -26,7 +26,7 @@ ENDPOINT = "https://s3.example.org"
 CLUSTER_FILE = "/etc/entangle/entangle.toml"
 KIT = "entangle-kit.txt"
 HEALTHY = "Cluster healthy; can lose 1 member"
-PATIENCE_S = 300
+PATIENCE_S = 180
 STARTED = time.monotonic()
 
 
@@ -36,6 +36,8 @@ class Deployment:
         # What the commands have printed for the placeholders: each host's TOKEN, and FINGERPRINT.
         self.tokens: dict[str, str] = {}
         self.fingerprint = ""
+        # The lines of samples that were not printed. They fail the scenario at its end.
+        self.differences: list[str] = []
         self.balancer = network.install("s3")
         self.balancer.run("sh", "-c", "mkdir -p ~/.ssh && ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519")
         self.shell = Shell(self.balancer, "/srv/setup")
@@ -210,7 +212,7 @@ class Reading:
                     break
                 time.sleep(2)
             assert is_expected, f"{self.page}:{block.line}: expected exit code {code} and {shows!r}, got {failed}"
-            assert not block.missing_from(output), f"{self.page}:{block.line}: not printed: {block.missing_from(output)}"
+            self.deployment.differences += [f"{self.page}:{block.line}: not printed: {line}" for line in block.missing_from(output)]
         if block.sample == "":
             assert os.environ.get("UPDATE_EXPECT"), f"{self.page}:{block.line}: the sample is empty; UPDATE_EXPECT=1 fills it"
             blocks.fill_sample(self.page, block.number, output)
