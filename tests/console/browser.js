@@ -1,5 +1,6 @@
 // What the browser tests share: signing in, and the checks that every page must pass.
 
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect } from "@playwright/test";
@@ -11,9 +12,10 @@ export async function open(page, url) {
     await page.route("**/console/assets/**", (route) =>
       route.fulfill({ path: `console/${route.request().url().split("/assets/")[1]}` }),
     );
-    await page.route("**/console/docs/**", (route) =>
-      route.fulfill({ path: join(process.env.REPOSITORY, route.request().url().split("/console/")[1]) }),
-    );
+    await page.route("**/console/docs/**", (route) => {
+      const path = join(process.env.REPOSITORY, route.request().url().split("/console/")[1]);
+      return existsSync(path) ? route.fulfill({ path }) : route.continue();
+    });
   }
   await page.goto(url);
 }

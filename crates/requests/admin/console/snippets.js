@@ -41,7 +41,8 @@ const awsCli = ({ endpoint, region, accessKey, secretKey, bucket, prefix, ca }) 
   );
 
 /**
- * Without `no_check_bucket`, rclone sends CreateBucket before an upload, which a `write` grant does not allow.
+ * Without `no_check_bucket`, rclone sends CreateBucket before an upload, which a `write` grant does not allow. Debian 12's
+ * rclone refuses to start while `AWS_CA_BUNDLE` is set.
  * @param {Connection} connection
  */
 const rclone = ({ endpoint, region, accessKey, secretKey, bucket, prefix, ca }) =>
@@ -49,6 +50,7 @@ const rclone = ({ endpoint, region, accessKey, secretKey, bucket, prefix, ca }) 
     "rclone config create entangle s3 provider=Other no_check_bucket=true \\",
     `  endpoint=${shell(endpoint)} region=${shell(region)} \\`,
     `  access_key_id=${shell(accessKey)} secret_access_key=${shell(secretKey)} >/dev/null`,
+    ca && "unset AWS_CA_BUNDLE",
     ca && `export RCLONE_CA_CERT="$PWD"/${shell(ca)}`,
     `rclone lsf ${shell(`entangle:${bucket && `${bucket}/${prefix}`}`)}`,
   );

@@ -33,7 +33,7 @@ export function connectPage({ session, query, signal }) {
       : "This node’s S3 port. A load balancer, a gateway or any other member works too.";
     const settings = h(
       "div",
-      { class: "padded field-pair", oninput: () => draw() },
+      { class: "padded field-pair short", oninput: () => draw() },
       field("Endpoint", { name: "endpoint", type: "url", value: endpointOf(session) }, endpointHint),
       field("Access key", { name: "key", placeholder: ACCESS_KEY }, [keys, " for each application."]),
       field("Bucket", { name: "bucket", value: query.get("bucket") }, "Optional."),

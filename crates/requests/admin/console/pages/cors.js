@@ -63,8 +63,8 @@ function form(rule) {
     h(
       "div",
       "field-pair",
-      list("Request headers", "AllowedHeader", "*", "Those that a page may send. Signed requests need *."),
-      list("Response headers", "ExposeHeader", "ETag", "Those that a page may read. Multipart uploads need ETag."),
+      list("Request headers", "AllowedHeader", "", "Those that a page may send. Signed requests need *."),
+      list("Response headers", "ExposeHeader", "", "Those that a page may read. Multipart uploads need ETag."),
     ),
     field(
       "Seconds to cache the permission",

@@ -20,7 +20,7 @@ const SHOWN = ["IndexDocument", "ErrorDocument", "RedirectAllRequestsTo"];
 const MODES = [
   ["serve", "Serve the bucket’s objects"],
   ["redirect", "Redirect to another host"],
-  ["off", "Are refused: there is no website"],
+  ["off", "Refuse them: no website"],
 ];
 /** @type {[string, string][]} */
 const PROTOCOLS = [
@@ -52,7 +52,11 @@ export async function editWebsite(bucket, saved) {
     field("Index document", { name: "index", value: index }, "What a request for a folder gets."),
     field("Error document", { name: "error", value: error }, "Optional: the key of a page such as 404.html."),
     keptNames && notice("info", "", `The form cannot show ${keptNames}. Saving keeps that unchanged.`),
-    h("p", "muted", "Visitors get only the objects that “Public access” lets anyone read."),
+    h(
+      "p",
+      "muted",
+      "Visitors get only the objects that “Public access” lets anyone read. The members need a website port, which is off by default.",
+    ),
   );
   const redirecting = h(
     "div",
