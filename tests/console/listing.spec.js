@@ -1,4 +1,4 @@
-// Sorted listings, and the list of unfinished uploads.
+// Sorted listings, the list of unfinished uploads, and the audit log.
 
 import { expect, test } from "@playwright/test";
 
@@ -24,7 +24,7 @@ test("sorting says whether it covers the whole listing", async () => {
   await visit(page, "buckets/few");
   await page.getByLabel("Sort by").selectOption("largest");
   await expect(names()).toHaveText(["folder/", "b", "a", "c"]);
-  await expect(page.getByText("all 3 objects of this listing. The contents of its folders are not")).toBeVisible();
+  await expect(page.getByText("whole listing (3 objects). The contents of its folders are not")).toBeVisible();
   await inspect(page, "sorted");
   await page.getByLabel("Sort by").selectOption("smallest");
   await page.reload();
@@ -78,4 +78,15 @@ test("lists unfinished uploads with their sizes, and aborts one and then all", a
   await submit(page, "Abort uploads");
   await expect(page.getByText("No unfinished uploads")).toBeVisible();
   expect(await stored()).toEqual([]);
+});
+
+test("the audit log finds who wrote under a prefix", async () => {
+  await cluster.put("few", "audited/plan.txt", "plan");
+  await page.getByRole("link", { name: "Audit", exact: true }).click();
+  await page.getByLabel("Bucket").fill("few");
+  await page.getByLabel("Key prefix").fill("audited/");
+  await expect(async () => {
+    await button(page, "Search").click();
+    await expect(page.locator("tbody tr")).toHaveText([/Putfew\/audited\/plan.txtconsole-admin$/], { timeout: 2000 });
+  }).toPass();
 });

@@ -138,7 +138,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
     const covered =
       next || pages.length > 1
         ? `Sorted: only the ${amount} on this page. S3 lists by name, so other pages may have larger, smaller, newer or older ones.`
-        : `Sorted: all ${amount} of this listing.`;
+        : `Sorted: the whole listing (${amount}).`;
     const coverage =
       order &&
       h(
