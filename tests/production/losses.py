@@ -13,6 +13,7 @@ from deployment import (
     PATIENCE_S,
     Deployment,
     Reading,
+    at_terminal,
 )
 from harness.polling import until
 from pages import Page
@@ -47,8 +48,7 @@ def lost_host(deployment: Deployment) -> None:
     for flags in ("", "--new", "--new --skip-network-check"):
         assert "so the cluster exists" in deployment.on("node-1", f"entangle up {flags}", fails=True)
         deployment.check_no_node("node-1")
-    deployment.on("node-3", "entangle --json up | tee up.json")
-    (deployment.tokens["node-1"],) = re.findall(r'"(node-1:\S+)"', (deployment.shells["node-3"].files / "up.json").read_text())
+    deployment.on("node-3", at_terminal("entangle up"))
     deployment.on("node-1", "entangle up TOKEN")
     deployment.wait_healthy()
     assert deployment.status("node-1")["cluster"] == cluster
