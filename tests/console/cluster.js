@@ -5,6 +5,7 @@ import { createHash, createHmac } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -27,13 +28,13 @@ export class Cluster {
   }
 
   /** Starts one member in each region. */
-  async start(regions) {
+  async start(regions, ...flags) {
     for (const [index, region] of regions.entries()) {
       const name = `node-${index + 1}`;
       const entry = index
         ? ["--join", (await this.native("POST", "tokens", { role: "member" })).token]
         : ["--bootstrap"];
-      await this.serve(name, "--name", name, "--region", region, "--mesh", await freeUdpAddress(), ...entry);
+      await this.serve(name, "--name", name, "--region", region, "--mesh", await freeUdpAddress(), ...entry, ...flags);
     }
   }
 
@@ -155,5 +156,13 @@ export async function freeUdpAddress() {
   await once(socket, "listening");
   const { port } = socket.address();
   socket.close();
+  return `127.0.0.1:${port}`;
+}
+
+export async function freeTcpAddress() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
   return `127.0.0.1:${port}`;
 }

@@ -23,7 +23,7 @@ const DATAGRAM_LEN_MAX: usize = 2048;
 
 /// What is at a mesh address, with the clearest sign of a node first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Contact {
+pub(in crate::commands) enum Contact {
     /// A node responds over UDP.
     Running(SocketAddr),
     /// A node responds over TCP only.
@@ -102,7 +102,7 @@ pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
 }
 
 /// Probes every IP address of `host:port`. A running node is reported at one in the family of `own`, if possible.
-pub(super) async fn contact(address: &str, own: &[SocketAddr]) -> Contact {
+pub(in crate::commands) async fn contact(address: &str, own: &[SocketAddr]) -> Contact {
     let addresses = match resolve(address).await {
         Ok(addresses) => addresses,
         Err(reason) => return Contact::Unknown(reason),
