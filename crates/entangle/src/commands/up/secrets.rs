@@ -72,5 +72,5 @@ fn read(flag: &str, path: &Path) -> Result<String, Failure> {
     if text.len() > FILE_LEN_MAX || text.contains([char::REPLACEMENT_CHARACTER, '\0']) {
         return Err(refused(&"it must be a text file of at most 16 KiB"));
     }
-    Ok(text)
+    Ok(text.as_str().to_owned())
 }
