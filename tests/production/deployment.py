@@ -62,6 +62,7 @@ class Deployment:
         assert len(text.splitlines()) <= 25, text
         (self.files / "entangle.toml").write_text(text)
         (self.files / "store.env").write_text(store.credentials(self.page.section("Write the cluster file", "ini")))
+        (self.files / "store.env").chmod(0o600)
 
     def set_up(self, *changes: tuple[str, str]) -> "Reading":
         """Follows the guide until the application has its key. Returns the guide, at its drill."""

@@ -115,7 +115,7 @@ def lost_cluster(deployment: Deployment) -> None:
     for name in MEMBERS:
         deployment.install_debian(name)
         shutil.copy(deployment.package, deployment.shells[name].files / "entangle.deb")
-        deployment.on(name, "dpkg --install entangle.deb")
+        deployment.on(name, "apt-get install --yes ./entangle.deb")
     shutil.copy(deployment.files / KIT, deployment.shells["node-1"].files)
 
     page = Reading(deployment, "runbooks/lost-cluster.md")

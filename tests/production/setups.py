@@ -64,7 +64,9 @@ def guide(deployment: Deployment) -> None:
 
 
 def arbiter(deployment: Deployment) -> None:
-    """The commands are those of `guide`. Only the file differs, as the page says."""
+    """The commands are those of `guide`. Only the file differs, as the page says. The keys are on volumes of their own."""
+    for name in MEMBERS:
+        deployment.on(name, "mount --mkdir --types tmpfs --options mode=755 keys /var/lib/entangle/data-keys")
     page = deployment.set_up(('"node-3.example.org"', '"node-3.example.org", role = "arbiter"'), ('on = "node-3"', 'on = "node-2"'))
     assert re.search(r"node-3 .*arbiter", deployment.shell.run("entangle cluster nodes"))
     deployment.check_with_aws("https://node-2.example.org:9000")
@@ -73,6 +75,7 @@ def arbiter(deployment: Deployment) -> None:
     photos = deployment.photos("https://node-2.example.org:9000")
     objects = photos.write_all_sizes("before", 2)
     page.run("entangle drill", shows="The drill passed.")
+    deployment.shell.run("entangle doctor")
     assert not deployment.network.hosts["node-3"].bodies()
     deployment.lose("node-1")
     photos.check(objects | photos.write("without-a-centre", 4_000))
