@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import store
-from deployment import KIT, MEMBERS, Deployment, announce, with_store
+from deployment import ENDPOINT, KIT, MEMBERS, Deployment, announce, with_store
 from harness.polling import until
 from pages import DOCS, Page
 
@@ -27,7 +27,7 @@ def adoption(deployment: Deployment) -> None:
     with photos.writing("adoption") as written:
         until("the application writes", lambda: len(written) >= 4)
         shell.run(page.section(HEADING))
-        shell.run(deployment.page.section("Store the recovery kit").replace(" store.env", ""))
+        shell.run(deployment.page.section("Store the recovery kit"))
         deployment.wait_for_task("backup")
         count = len(written)
         until("the application still writes", lambda: len(written) >= count + 4)
@@ -35,7 +35,7 @@ def adoption(deployment: Deployment) -> None:
     assert not photos.retries, f"the application had to retry {dict(photos.retries)}"
     print(f"ok: {len(written)} writes during the adoption, and no retry")
     deployment.wait_healthy()
-    shell.run("export ENTANGLE_KEYS=keys")
+    shell.run(f"entangle login {ENDPOINT} --keys keys")
     shell.run(deployment.page.section("Practise a restore"))
     assert old_backup in shell.run(f"entangle backup list --kit {KIT}")
 
@@ -55,9 +55,8 @@ def follow_old_guide(deployment: Deployment) -> None:
         commands = page.section(heading)
         assert commands.count(f"s3://{store.BUCKET}") == commands.count("--store-credentials store.env"), "a command would go to Amazon"
         output = deployment.shell.run(commands.replace("--store-credentials store.env", store_flags()))
-        if secret := re.search(r"secret key +(\S+)", output) if "photo-app" in commands else None:
-            deployment.application_keys = "photo-app", secret[1]
-    deployment.shell.run("source ./functions")
+        if "photo-app" in commands:
+            deployment.application_keys = "photo-app", re.findall(r"secret key +(\S+)", output)[0]
 
 
 def old_guide(directory: Path) -> Path:
