@@ -3,13 +3,17 @@
 /** @typedef {Record<string, unknown>} Statement */
 
 /**
- * The prefixes that anyone may read, and the number of statements that say something else.
+ * The prefixes that anyone may read, the number of other statements, and how many of those also allow something to everyone.
  * @param {string} text Empty for a bucket without a policy.
  * @param {string} bucket
  */
 export function publicPrefixes(text, bucket) {
-  const found = parse(text).statements.map((statement) => prefixesOf(statement, bucket));
-  return { prefixes: [...new Set(found.flatMap((it) => it ?? []))], others: found.filter((it) => !it).length };
+  const { statements } = parse(text);
+  const others = statements.filter((statement) => !prefixesOf(statement, bucket));
+  const isOpen = (/** @type {Statement} */ { Effect, Principal, NotPrincipal }) =>
+    Effect === "Allow" && (!!NotPrincipal || JSON.stringify(Principal).includes('"*"'));
+  const prefixes = new Set(statements.flatMap((statement) => prefixesOf(statement, bucket) ?? []));
+  return { prefixes: [...prefixes], others: others.length, open: others.filter(isOpen).length };
 }
 
 /**

@@ -15,7 +15,6 @@ interface Session {
   monitor: boolean;
   rights: Rights;
   s3_endpoint: string | null;
-  s3_region: string;
   s3_port: number;
   s3_tls: boolean;
 }

@@ -147,7 +147,7 @@ function kitCard(kit) {
   ];
   if (kit?.current) {
     state = badge("good", "Current");
-    meaning = "It opens the repository. “entangle status” on a member also compares it with the cluster file.";
+    meaning = "It matches the schedule. “entangle status” on a member also compares it with the cluster file.";
   } else if (kit) {
     state = badge("bad", "Out of date");
     meaning = "The repository, its credentials or the backup key have changed.";

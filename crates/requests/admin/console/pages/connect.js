@@ -9,6 +9,8 @@ import { snippetsFor } from "../snippets.js";
 import { button, card, explain, facts, heading, loaded, notice, snippet } from "../ui.js";
 
 const CA_FILE = "entangle-ca.pem";
+/** With any other region, clients send a location when they create a bucket, which the cluster may not have. */
+const REGION = "us-east-1";
 const [ACCESS_KEY, SECRET_KEY] = ["YOUR_ACCESS_KEY", "YOUR_SECRET_KEY"];
 
 /** @typedef {{ pem: string, fingerprint: string }} Authority */
@@ -51,13 +53,13 @@ export function connectPage({ session, query, signal }) {
         `Replace ${key ? "" : `${ACCESS_KEY} and `}${SECRET_KEY}, and paste it into ${client === "boto3" ? "Python" : "a shell"}`;
       fill(
         snippets,
-        drawSnippets(session, connection, isTrusted, (title, code) =>
+        drawSnippets(connection, isTrusted, (title, code) =>
           card({ title, note: note(title) }, h("div", "padded", code)),
         ),
       );
     };
     draw();
-    const note = `Other S3 clients need the endpoint, a key, path-style addresses and any region, such as ${session.s3_region}`;
+    const note = `Other S3 clients need the endpoint, a key, path-style addresses and any region, such as ${REGION}`;
     return [card({ title: "Settings", note }, settings), authority && authorityCard(authority, trust), snippets];
   };
   return [heading("Connect an application", ""), loaded(signal, load)];
@@ -77,9 +79,7 @@ export function connectDetails(session, key, granted) {
     return [
       authority && h("p", "", "Save the cluster’s CA in the directory in which you run these."),
       authority && h("div", "", downloadButton(authority)),
-      drawSnippets(session, connection, !!authority, (title, code) =>
-        h("div", "stack tight", h("strong", "", title), code),
-      ),
+      drawSnippets(connection, !!authority, (title, code) => h("div", "stack tight", h("strong", "", title), code)),
     ];
   };
   const ontoggle = () => details.children.length === 1 && details.append(loaded(new AbortController().signal, load));
@@ -88,19 +88,18 @@ export function connectDetails(session, key, granted) {
 }
 
 /**
- * @param {Session} session
  * @param {Omit<import("../snippets.js").Connection, "region" | "ca">} connection
  * @param {boolean} hasPrivateCa
  * @param {(client: string, code: Element) => Child} frame
  */
-function drawSnippets(session, connection, hasPrivateCa, frame) {
+function drawSnippets(connection, hasPrivateCa, frame) {
   try {
     const url = URL.parse(connection.endpoint);
     if (!url || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
       throw new Error("Write the endpoint as https://HOST or http://HOST:PORT.");
     }
     const ca = hasPrivateCa && url.protocol === "https:" ? CA_FILE : "";
-    const all = snippetsFor({ ...connection, endpoint: url.origin, region: session.s3_region, ca });
+    const all = snippetsFor({ ...connection, endpoint: url.origin, region: REGION, ca });
     return all.map(([client, text]) => frame(client, snippet(`the snippet for ${client}`, text)));
   } catch (error) {
     return h("div", { role: "alert" }, notice("bad", "", explain(error)));

@@ -15,12 +15,6 @@ export const BLOCKS = {
   BlockPublicPolicy: "Refuse a new public policy",
   RestrictPublicBuckets: "Ignore an existing public policy",
 };
-/** @type {[string, string][]} */
-const SCOPES = [
-  ["none", "Nothing"],
-  ["prefixes", "The objects under some prefixes"],
-  ["all", "All objects"],
-];
 
 /**
  * @param {string} bucket
@@ -28,7 +22,20 @@ const SCOPES = [
  */
 export async function editPublicAccess(bucket, saved) {
   const stored = await read(bucket);
-  const { prefixes, others } = publicPrefixes(stored.policy, bucket);
+  const { prefixes, others, open } = publicPrefixes(stored.policy, bucket);
+  const acl = await unless(call("GET", address(bucket, "", { acl: "" })), 403);
+  const sources = [
+    open > 0 && `${counted(open, "other statement")} of the policy`,
+    acl?.textContent?.includes("global/AllUsers") && "the bucket’s ACL",
+  ].filter(Boolean);
+  /** @type {[string, string][]} */
+  const scopes = [
+    ["none", sources.length ? "Nothing more" : "Nothing"],
+    ["prefixes", "The objects under some prefixes"],
+    ["all", "All objects"],
+  ];
+  const revival = checkbox("Let those other statements take effect too", { name: "revive" });
+  revival.hidden = !open || !stored.blocks.includes("RestrictPublicBuckets");
   const scopeBefore = prefixes.includes("") ? "all" : prefixes.length ? "prefixes" : "none";
   const named = prefixes.filter(Boolean);
   const list = textArea(
@@ -38,10 +45,20 @@ export async function editPublicAccess(bucket, saved) {
     "One on each line. End a folder with a slash: “public” also opens “public-drafts/”.",
   );
   const onchange = () => void (list.hidden = scope.value !== "prefixes");
-  const scope = select({ name: "scope", onchange }, SCOPES, scopeBefore);
+  const scope = select({ name: "scope", onchange }, scopes, scopeBefore);
   onchange();
   const fields = [
-    labelled("Anyone may read", scope, "Without a key, by the bucket policy. It does not let them list the bucket."),
+    sources.length > 0 &&
+      notice(
+        "warn",
+        "Other settings also allow access without a key",
+        `This form does not change ${sources.join(", or ")}. To close the bucket, tick all four boxes under “Block public access”.`,
+      ),
+    labelled(
+      "Anyone may read",
+      scope,
+      "Without a key, by the bucket policy. An object’s own ACL can also make it public.",
+    ),
     list,
     others > 0 &&
       notice(
@@ -56,6 +73,7 @@ export async function editPublicAccess(bucket, saved) {
         checkbox(label, { name: "block", value, checked: stored.blocks.includes(value) }),
       ),
     ),
+    revival,
   ];
   ask({ title: "Public access", action: "Save" }, fields, async (_, data) => {
     const entered = linesOf(String(data.get("prefixes")), named);
@@ -65,9 +83,18 @@ export async function editPublicAccess(bucket, saved) {
     const blocks = data.getAll("block").map(String);
     const opens = wanted.some((prefix) => !prefixes.includes(prefix));
     if (opens && (blocks.includes("BlockPublicPolicy") || blocks.includes("RestrictPublicBuckets"))) {
-      throw new Error("A public policy is blocked. Clear the last two boxes to make these objects public.");
+      throw new Error("A public policy is blocked. Clear the two boxes about policies to make these objects public.");
     }
     const isSame = !opens && prefixes.every((prefix) => wanted.includes(prefix));
+    const wasBlocked = stored.blocks.includes("BlockPublicPolicy") && blocks.includes("BlockPublicPolicy");
+    if (!isSame && wanted.length && wasBlocked) {
+      throw new Error(`The policy would still be public. Clear “${BLOCKS.BlockPublicPolicy}” to change it.`);
+    }
+    if (!revival.hidden && !blocks.includes("RestrictPublicBuckets") && !data.has("revive")) {
+      throw new Error(
+        "Other public statements would take effect. Edit the bucket policy first, or tick the box that allows it.",
+      );
+    }
     const policy = isSame ? stored.policy : withPublicPrefixes(stored.policy, bucket, wanted);
     if (JSON.stringify(await read(bucket)) !== JSON.stringify(stored)) {
       throw new Error(

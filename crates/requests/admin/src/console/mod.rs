@@ -305,7 +305,6 @@ impl Console {
             "admin": principal.is_administrator(),
             "rights": principal.identity.map(|identity| crate::native::describe_rights(identity.rights_without_policy())),
             "s3_endpoint": self.s3.endpoint,
-            "s3_region": self.s3.region,
             "s3_port": self.s3.port,
             "s3_tls": self.s3.has_tls,
         }))
