@@ -88,14 +88,18 @@ test("the snippets of a new, limited key work as they are", async ({ page }) => 
 });
 
 test("with a cluster file, the clients use its endpoint and trust the downloaded CA", async ({ page }) => {
-  const [address, s3] = [await freeUdpAddress(), await freeTcpAddress()];
+  const [s3, admin] = [await freeTcpAddress(), await freeTcpAddress()];
   const endpoint = `https://${s3.replace("127.0.0.1", "localhost")}`;
-  const file = [`endpoint = "${endpoint}"`, 'tls = "private-ca"', `data = "${cluster.path("data")}"`, "[members]"];
-  const member = `node-1 = { region = "london", address = "${address}" }`;
-  writeFileSync(cluster.path("cluster.toml"), [...file, member].join("\n"));
-  const flags = ["--s3", s3, "--admin", "127.0.0.1:0", "--bootstrap", "--bucket", "photos"];
-  const node = await cluster.spawn("serve", "--config", cluster.path("cluster.toml"), ...flags);
-  await signIn(page, `${node.console}#/connect`, ADMIN);
+  const file = `endpoint = "${endpoint}"
+    tls = "private-ca"
+    data = "data"
+    buckets = ["photos"]
+    s3.listen = "${s3}"
+    admin.listen = "${admin}"
+    members.node-1 = { region = "london", address = "${await freeUdpAddress()}" }`;
+  writeFileSync(cluster.path("cluster.toml"), file);
+  await cluster.spawn("up", "--new", "--foreground", "--config", cluster.path("cluster.toml"));
+  await signIn(page, `https://${admin}/console#/connect`, ADMIN);
   await expect(page.getByLabel("Endpoint", { exact: true })).toHaveValue(endpoint);
   const [saved] = await Promise.all([page.waitForEvent("download"), button(page, "Download the CA").click()]);
   await saved.saveAs(cluster.path(`home/${saved.suggestedFilename()}`));

@@ -74,7 +74,7 @@ test("creates a bucket by keyboard", async () => {
   const press = async (...keys) => {
     for (const key of keys) await page.keyboard.press(key);
   };
-  await press("Tab", "Tab", "Tab");
+  await press("Tab", "Tab", "Tab", "Tab");
   await expect(link("Buckets")).toBeFocused();
   await press("Enter");
   await expect(page.getByText("No buckets yet")).toBeVisible();
@@ -224,7 +224,7 @@ test("changes the settings of a bucket", async () => {
   await expect(button("Turn off encryption")).toBeVisible();
   await button("Edit quota").click();
   await submit("Save", { "Size in GiB": "2" });
-  await expect(setting("Quota")).toContainText("2.0 GiB");
+  await expect(setting(/^Quota/)).toContainText("2.0 GiB");
   await button("Edit inline limit").click();
   await submit("Save", { "Size in KiB": "4" });
   await expect(page.locator(".setting", { hasText: "New objects up to this size" })).toContainText("4.0 KiB");

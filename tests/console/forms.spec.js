@@ -157,6 +157,7 @@ test("the form for public access keeps other statements and single switches", as
   expect([await read("policy"), await switches()]).toEqual([policy, ["BlockPublicPolicy", "IgnorePublicAcls"]]);
 
   await edit("public access");
+  await submit(page, "Save", { Prefixes: "b/" }, "would still be public");
   await submit(page, "Save", { Prefixes: "b/\nd/" }, "A public policy is blocked");
   await input("Refuse a new public policy").uncheck();
   await submit(page, "Save");
@@ -169,4 +170,27 @@ test("the form for public access keeps other statements and single switches", as
   await write("policy", policy);
   await submit(page, "Save", { Prefixes: "e/" }, "Someone else has changed");
   expect(await read("policy")).toBe(policy);
+});
+
+test("the form does not hide what else makes a bucket public, or revive it unasked", async () => {
+  await cluster.put(bucket, "private/b", "x");
+  await cluster.request("PUT", `/${bucket}`, { query: "acl=", headers: { "x-amz-acl": "public-read" } });
+  const Statement = { Effect: "Allow", Principal: "*", Action: "s3:Get*", Resource: `arn:aws:s3:::${bucket}/*` };
+  await write("policy", JSON.stringify({ Statement }));
+  await edit("public access");
+  await expect(page.getByText("does not change 1 other statement of the policy, or the bucket’s ACL")).toBeVisible();
+  await expect(input("Anyone may read").locator(":checked")).toHaveText("Nothing more");
+  for (const box of await page.getByRole("dialog").getByRole("checkbox").all()) await box.check();
+  await submit(page, "Save");
+  expect(await statuses("private/b", "")).toEqual([403, 403]);
+
+  await edit("public access");
+  await input("Anyone may read").selectOption("prefixes");
+  for (const label of ["Refuse a new public policy", "Ignore an existing public policy"]) await input(label).uncheck();
+  await submit(page, "Save", { Prefixes: "public/" }, "Other public statements would take effect");
+  await inspect(page, "public-form-others");
+  expect(await statuses("private/b")).toEqual([403]);
+  await input("Let those other statements take effect too").check();
+  await submit(page, "Save");
+  expect(await statuses("private/b", "")).toEqual([200, 403]);
 });

@@ -1,5 +1,5 @@
 // Photographs every page over `entangle demo --stay`, for a person to look at. SCREENSHOTS names the directory; docs/console.png is
-// its overview-light.png.
+// the top of its overview-light.png.
 
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
