@@ -136,7 +136,8 @@ fn three_lost_hosts_return_from_the_kit_and_the_repository() {
     hosts.assert_ends(1, "restore --kit kit", 2, "entangle kit show KIT --cluster-file");
     hosts.write("cluster.toml", hosts.run(1, "kit show kit --cluster-file").succeeded().unwrap().out);
 
-    let restored = hosts.json(1, "restore --kit kit");
+    hosts.assert_ends(1, "restore --kit kit", 2, "they may only be stopped");
+    let restored = hosts.json(1, "restore --kit kit --yes");
     assert_eq!((&restored["name"], &restored["report"]["id"]), (&json!("node-2"), &json!(last)), "{restored}");
     hosts.assert_ends(1, "restore --kit kit", 1, "holds a node already");
     let second = hosts.up(1, "");
@@ -189,6 +190,10 @@ fn a_kit_is_private_outlives_a_note_and_is_not_lost_to_another() {
     let other = Hosts::single();
     let _other = other.up(0, "--new");
     other.write("first", &text);
+    let mut foreign = other.command(0, "kit write new");
+    other.write("foreign.toml", other.read("cluster.toml").replace(&other.mesh[0], &hosts.mesh[0]));
+    foreign.env("ENTANGLE_CONFIG", other.place.path("foreign.toml"));
+    assert!(Ended::of(foreign).sentence().contains("is not the file of this cluster"));
     other.assert_ends(0, "kit write first", 1, "the kit of another cluster");
     assert_eq!(other.read("first"), text);
     other.json(0, "kit write first --replace");
@@ -203,6 +208,10 @@ fn a_restore_runs_as_the_services_user_and_is_a_copy_while_the_cluster_may_run()
     let copy = hosts.json(0, &format!("restore --kit {KIT} --data copy"));
     assert_eq!(copy["report"]["quarantined"], true, "{copy}");
     hosts.lose(0, node);
+    fs::create_dir(hosts.place.path("node-1-keys")).unwrap();
+    hosts.write("node-1-keys/node.key", "");
+    hosts.assert_ends(0, &format!("restore --kit {KIT} --yes"), 1, "move the keys directory away");
+    fs::remove_dir_all(hosts.place.path("node-1-keys")).unwrap();
 
     let (root, config) = (hosts.place.path(""), hosts.place.path("cluster.toml"));
     let (root, config) = (root.display(), config.display());
@@ -222,6 +231,7 @@ fn a_restore_runs_as_the_services_user_and_is_a_copy_while_the_cluster_may_run()
     hosts.assert_ends(0, &format!("restore --kit {KIT}"), 5, "the cluster may still run");
     assert!(!hosts.place.path("node-1").exists());
     drop(silent);
+    hosts.assert_ends(0, &format!("restore --kit {KIT}"), 2, "add --yes");
 
     fs::rename(hosts.place.path("repository"), hosts.place.path("moved")).unwrap();
     let restored = hosts.json(0, &format!("restore --kit {KIT} --from moved --quarantine"));

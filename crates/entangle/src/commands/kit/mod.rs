@@ -7,6 +7,7 @@ mod writing;
 
 use std::path::Path;
 
+use api::backups::Task;
 use recovery::repository::RepositoryError;
 use serde_json::{Value, json};
 
@@ -36,11 +37,17 @@ pub(super) async fn run(command: &KitCommand, console: Console, environment: &En
 
 async fn run_write(args: &KitWriteArgs, console: Console, environment: &Environment) -> Result<Report, Failure> {
     let (remote, config) = (Remote::open(&args.remote, environment)?, host::any_file(environment));
-    if args.file == Path::new(STREAM) {
-        return Box::pin(writing::print(&remote, config, console)).await;
+    let report = if args.file == Path::new(STREAM) {
+        Box::pin(writing::print(&remote, config, console)).await?
+    } else {
+        let written = Box::pin(write(&remote, config, &args.file, args.replace)).await?;
+        Report::done(written.json(), written.text())
+    };
+    // An earlier backup would bring back the earlier credentials, and the record of the earlier kit.
+    if let Err(failure) = remote.request(|api| api.run_backup_task(Task::Backup)).await {
+        console.remark(&format!("no backup was started, so a restore would not know this kit yet: {failure}"));
     }
-    let written = Box::pin(write(&remote, config, &args.file, args.replace)).await?;
-    Ok(Report::done(written.json(), written.text()))
+    Ok(report)
 }
 
 /// Reads only manifests. A drill reads the data.

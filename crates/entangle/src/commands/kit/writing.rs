@@ -113,6 +113,12 @@ async fn make(remote: &Remote, config: Option<&Path>) -> Result<Made, Failure> {
         error => remote.failure(&error),
     })?;
     let BackupSecrets { schedule, key, credentials, digest, .. } = secrets.into_inner();
+    if let Some(file) = &parsed {
+        let root = remote.for_group(GroupId::ROOT.0)?;
+        let nodes = root.request(|api| api.current_member_roles()).await?.into_inner().listed.nodes;
+        let members = nodes.iter().filter(|node| node.member);
+        expect_own_file(file, members.map(|node| (node.name.as_str(), node.mesh.as_str())))?;
+    }
     let used = Dependencies {
         group_repositories: schedule.group_repositories,
         members: parsed.as_ref().map(ClusterFile::all_settings).unwrap_or_default(),
@@ -146,6 +152,22 @@ fn read_cluster_file(path: &Path) -> Result<Option<(String, ClusterFile)>, Failu
         return Err(Failure::usage(format!("{} is larger than the 1 MiB that a kit holds", path.display())));
     }
     Ok(Some((text.as_str().to_owned(), ClusterFile::from_text(&text, path)?)))
+}
+
+/// A restore would install another cluster's file, and look for survivors at its addresses. The file may have further members.
+fn expect_own_file<'a>(
+    file: &ClusterFile,
+    mut members: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<(), Failure> {
+    let is_listed = |name: &str, address: &str| {
+        file.member(name).is_some_and(|member| address.is_empty() || member.address.eq_ignore_ascii_case(address))
+    };
+    let Some((name, address)) = members.find(|(name, address)| !is_listed(name, address)) else { return Ok(()) };
+    Err(Failure::usage(format!(
+        "no kit was written, because {} is not the file of this cluster: it lacks the member {name} at {address}. Correct it, \
+         or name the right file in ENTANGLE_CONFIG",
+        file.path.display()
+    )))
 }
 
 /// A kit with an inexact list is better than no kit, so a failed lookup is only noted.
@@ -194,6 +216,15 @@ fn not_recorded(failure: &Failure) -> Failure {
 mod tests {
     use super::*;
     use crate::kit::tests::example;
+
+    #[test]
+    fn the_file_must_have_every_member_at_its_address() {
+        let text = "tls = \"off\"\n[members]\na = { region = \"london\", address = \"a.example\" }\n";
+        let file = ClusterFile::from_text(text, Path::new("f")).unwrap();
+        for (member, is_own) in [(("a", "A.example:9700"), true), (("a", "staging:9700"), false), (("b", ""), false)] {
+            assert_eq!(expect_own_file(&file, [member].into_iter()).is_ok(), is_own, "{member:?}");
+        }
+    }
 
     #[test]
     fn only_a_kit_that_the_new_one_supersedes_is_overwritten() {

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use node::{FirstStart, MemberRole};
 use recovery::repository::{Restored, Summary, interrupted_backup};
 use serde_json::json;
+use server::cluster::{ClusterError, check_address_unused};
 
 use super::{Finished, NewNode, REPEAT_REVOCATIONS, group_commands, restore, summary_text};
 use crate::cli::RestoreArgs;
@@ -51,15 +52,18 @@ pub(super) async fn run(
     let from = args.repository.url(args.from.as_deref())?;
     let repository = open(from, &args.repository, false, console)?;
     // The kit has used up standard input if it came from there.
-    let asks = !yes && !args.quarantine && !file.is_stream() && console.can_ask();
+    let can_ask = !file.is_stream() && console.can_ask();
+    let is_confirmed = yes || args.quarantine;
     if !args.foreground
         && !args.step
         && let Some(service) = Service::find(&config)?
     {
-        if asks {
-            confirm(&repository.summary(args.backup.as_deref()).await?, console)?;
+        // The step cannot ask. Without a confirmation, it refuses after its other checks.
+        if !is_confirmed && can_ask {
+            confirm(&repository.summary(args.backup.as_deref()).await?, true, console)?;
         }
-        return Ok(run_as_service_user(&service, (args, &config), &kit_for(kit, from, &args.repository)?, console)?);
+        let kit = kit_for(kit, from, &args.repository)?;
+        return Ok(run_as_service_user(&service, (args, &config), &kit, is_confirmed || can_ask, console)?);
     }
 
     let name = args.name.clone().or_else(|| environment.get("ENTANGLE_NAME").map(str::to_owned));
@@ -72,10 +76,11 @@ pub(super) async fn run(
         let sentence = format!("the kit is of the cluster {kit}, and the backup is of {found}; check the repository");
         return Err(Failure::new(Exit::Unverified, sentence).into());
     }
-    let probed = Box::pin(probe(&host.file, kit.cluster_file.as_deref().filter(|_| !args.quarantine))).await;
+    let probed = Box::pin(probe(&host.file, (!args.quarantine).then_some(kit))).await;
     expect_lost(&probed, args.skip_network_check || args.quarantine)?;
-    if asks {
-        confirm(&backup, console)?;
+    Box::pin(expect_no_caller(&host)).await?;
+    if !is_confirmed {
+        confirm(&backup, can_ask, console)?;
     }
 
     let (member, settings) = (&host.member, &host.settings);
@@ -146,14 +151,30 @@ fn expect_empty(host: &Host) -> Result<(), Failure> {
             data.display()
         )));
     }
-    host.expect_own_directories()
+    host.expect_own_directories()?;
+    // An unfinished restore recognises its own keys. Operators may have provided the credentials of vaults.
+    let keys = &host.settings.keys;
+    let unreadable = |error| Failure::failed(format!("{}: {error}", keys.display()));
+    if recovery::backup::refuse_unfinished(data).is_ok() && !files::is_empty(keys, &["vaults"]).map_err(unreadable)? {
+        return Err(Failure::failed(format!(
+            "{} holds the keys of an earlier node, and nothing was changed. If its data in {} is only not mounted, mount it; \
+             if that data is lost, move the keys directory away",
+            keys.display(),
+            data.display()
+        )));
+    }
+    Ok(())
 }
 
 /// The members of this host's file, and those of the kit's: the lost cluster may have had other addresses.
-async fn probe(file: &ClusterFile, of_kit: Option<&str>) -> Vec<Probed> {
+async fn probe(file: &ClusterFile, kit: Option<&Kit>) -> Vec<Probed> {
     let mut members: Vec<_> = file.members.iter().map(|member| (member.name.clone(), member.address.clone())).collect();
     let mut probed = Vec::new();
-    match of_kit.map(|text| ClusterFile::from_text(text, Path::new("its cluster file"))) {
+    let file_of = |kit: &Kit| match &kit.cluster_file {
+        Some(text) => ClusterFile::from_text(text, Path::new("its cluster file")),
+        None => Err(Failure::failed("it has no cluster file")),
+    };
+    match kit.map(file_of) {
         Some(Ok(earlier)) => {
             let is_other = |address: &str| file.members.iter().all(|member| member.address != address);
             let moved = earlier.members.into_iter().filter(|member| is_other(&member.address));
@@ -204,7 +225,27 @@ fn expect_lost(probed: &[Probed], accepts_silence: bool) -> Result<(), Failure> 
     ))
 }
 
-fn confirm(backup: &Summary, console: Console) -> Result<(), Failure> {
+/// Finds members that no file lists, or whose firewall rejects the probes.
+async fn expect_no_caller(host: &Host) -> Result<(), Failure> {
+    let config = Box::new(host.settings.server_config(None));
+    check_address_unused(&config).await.map_err(|error| match error {
+        ClusterError::AddressInUse(call) => Failure::failed(format!(
+            "{call}, so the cluster is not lost, and nothing was restored; run `entangle up` on a running member, and if that \
+             has no quorum, see docs/runbooks/lost-quorum.md"
+        )),
+        error => Failure::from(&error),
+    })
+}
+
+/// The hosts of a stopped cluster look exactly like empty ones, so only the operator can tell.
+fn confirm(backup: &Summary, can_ask: bool, console: Console) -> Result<(), Failure> {
+    if !can_ask {
+        return Err(Failure::usage(format!(
+            "nothing was restored: no member is running, but they may only be stopped. If no member's data has survived, add \
+             --yes, and the backup of {} replaces the cluster for good; for a trial, add --quarantine",
+            when::format(backup.created_ms)
+        )));
+    }
     let effect = format!(
         "The backup of {} ({}) takes the place of the cluster for good, without its later writes. Once it runs, it expires \
          objects, sends events, and writes to the vaults and the repository. Say no if the data of any member has survived.",
@@ -220,13 +261,15 @@ fn run_as_service_user(
     service: &Service,
     (args, config): (&RestoreArgs, &Path),
     kit: &Kit,
+    is_confirmed: bool,
     console: Console,
 ) -> Result<Report, Failure> {
     service.open_directories(args.name.as_deref(), console)?;
     let mut command = service.as_its_user()?;
-    command.args(["restore", "--step", "--yes", "--kit", STREAM]).env("ENTANGLE_CONFIG", absolute(config));
+    command.args(["restore", "--step", "--kit", STREAM]).env("ENTANGLE_CONFIG", absolute(config));
     let switches = [
         ("--json", console.json),
+        ("--yes", is_confirmed),
         ("--without-bodies", args.without_bodies),
         ("--quarantine", args.quarantine),
         ("--skip-network-check", args.skip_network_check),
