@@ -106,7 +106,7 @@ impl Console {
 
     /// Whether a person is there to answer a question.
     pub(crate) fn can_ask(&self) -> bool {
-        !self.json && self.error_terminal && std::io::stdin().is_terminal()
+        !self.json && self.error_terminal && std::io::stdin().is_terminal() && !is_in_background()
     }
 
     /// Asks a question on standard error. Anything but `y` or `yes` declines.
@@ -140,6 +140,13 @@ impl Console {
     fn printable<'a>(&self, text: &'a str) -> Cow<'a, str> {
         if self.json { for_json(text) } else { for_terminal(text, self.style.colour) }
     }
+}
+
+/// A background job that reads its terminal is stopped, so a question would halt it unseen. Only Linux says so here.
+fn is_in_background() -> bool {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+    matches!(fields[..], [_, _, group, _, _, foreground, ..] if foreground != "-1" && foreground != group)
 }
 
 /// Returns when nobody can read what goes to standard output any more: the other end of a pipe is closed. Never for a file.

@@ -1,6 +1,7 @@
 //! `entangle cluster init`, `token` and `fingerprint`
 
 use std::num::NonZeroU16;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use api::cluster::{TokenRequest, TokenRole};
@@ -28,6 +29,9 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console, environment: &E
         return Err(Failure::usage(format!("this host is a member in a cluster file; {advice}")).into());
     }
     let (directory, keys) = directories(args.data.as_deref(), args.keys.as_deref(), host.as_ref())?;
+    if args.data.is_none() && host.is_some() {
+        expect_own(&keys)?;
+    }
     if args.data.is_none() && host.is_some() && is_in_use(&directory).unwrap_or(false) {
         let advice = "stop it first, or name another directory with --data";
         return Err(Failure::failed(format!("this host's node is running on {}; {advice}", directory.display())).into());
@@ -142,6 +146,9 @@ pub(super) fn run_fingerprint(
         let advice = "run this command on the new node, before its first start";
         return Err(Failure::failed(format!("{data} or {keys} belongs to a node already; {advice}")).into());
     }
+    if args.data.is_none() && host.is_some() {
+        expect_own(&keys)?;
+    }
     let fingerprint = JoinKey::read_or_create(&keys).map_err(ClusterError::from)?.fingerprint().to_string();
     let mut text = fingerprint.clone();
     if console.terminal {
@@ -149,6 +156,19 @@ pub(super) fn run_fingerprint(
         text += &format!("\n\n{}", console.style.dim(&note));
     }
     Ok(Report::done(json!({ "fingerprint": fingerprint }), text))
+}
+
+/// For a keys directory from the host's settings. Files that root creates there would stop the service's node.
+fn expect_own(keys: &Path) -> Result<(), Failure> {
+    let owner = absolute(keys).ancestors().find_map(|directory| directory.metadata().ok()).map(|found| found.uid());
+    if rustix::process::geteuid().is_root() && owner.is_some_and(|owner| owner != 0) {
+        return Err(Failure::usage(format!(
+            "this host's settings name {}, which belongs to another user than root; run this command as that user, or \
+             name another directory with --data",
+            keys.display()
+        )));
+    }
+    Ok(())
 }
 
 /// The host's settings, unless `--data` names the directory of another node.

@@ -1,5 +1,6 @@
 //! The commands, one file each.
 
+mod absent_members;
 mod audit;
 mod autopilot;
 mod backup;

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::status_backups::{self, BackupStatus};
-use super::{backup_key, health, member_health, operate, status_links};
+use super::{absent_members, backup_key, health, member_health, operate, status_links};
 use crate::cli::{RemoteArgs, StatusArgs};
 use crate::console::{Console, Report, Style, bytes, columns, count, escaped};
 use crate::exit::Exit;
@@ -33,8 +33,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
         let root = remote.for_group(types::GroupId::ROOT.0)?;
         let has_backups = cluster_health(status).is_some_and(|health| health.last_backup_ms.is_some());
         let key_warning = async { if has_backups { backup_key::status_warning(&root).await } else { None } };
-        (extras.backup_warning, extras.backups) =
-            futures::join!(Box::pin(key_warning), Box::pin(status_backups::read(&root, has_backups, environment)));
+        let file = status_backups::own_file(&root, environment).map(Box::new);
+        (extras.backup_warning, extras.backups, extras.absent) = futures::join!(
+            Box::pin(key_warning),
+            Box::pin(status_backups::read(&root, has_backups, file.as_deref(), environment)),
+            Box::pin(absent_members::warning(&root, file.as_deref())),
+        );
     }
     if !console.json {
         extras.seal = Box::pin(super::seal::describe_status(&remote, status.replica)).await;
@@ -124,6 +128,8 @@ struct Extras {
     permit: Option<String>,
     backup_warning: Option<String>,
     backups: BackupStatus,
+    /// The warning about members that have not joined.
+    absent: Option<String>,
 }
 
 /// `None` if nobody holds the maintenance permit.
@@ -180,7 +186,7 @@ fn rows(view: &View, extras: &Extras, verbose: bool, style: Style) -> Vec<(Strin
     }
     let permit = extras.permit.iter().map(|permit| ("maintenance".to_owned(), style.bad(permit)));
     let warnings = warnings(status).into_iter().chain(extras.backup_warning.as_deref().map(escaped));
-    let warnings = warnings.chain(extras.backups.warnings.iter().cloned());
+    let warnings = warnings.chain(extras.absent.iter().chain(&extras.backups.warnings).cloned());
     let warnings = warnings.map(|warning| ("warning".to_owned(), style.bad(&warning)));
     let after_problems = rows.iter().position(|(label, _)| label == "members").unwrap_or(rows.len());
     rows.splice(after_problems..after_problems, permit.chain(warnings));

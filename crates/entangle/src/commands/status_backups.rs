@@ -6,10 +6,12 @@ use api::backups::Backups;
 use serde_json::Value;
 
 use super::kit::KitState;
+use super::up::first_kit;
 use crate::console::escaped;
 use crate::remote::{Remote, Source, is_unknown_route};
+use crate::settings::Environment;
 use crate::settings::cluster_file::{ClusterFile, host_of};
-use crate::settings::{Environment, host};
+use crate::settings::host::{self, HostSettings};
 use crate::when;
 
 /// `status` must respond while the root group, which has the schedule, does not.
@@ -25,9 +27,18 @@ pub(super) struct BackupStatus {
 }
 
 /// A cluster that `has_backups` gets a warning if its schedule cannot be read.
-pub(super) async fn read(remote: &Remote, has_backups: bool, environment: &Environment) -> BackupStatus {
+pub(super) async fn read(
+    remote: &Remote,
+    has_backups: bool,
+    file: Option<&ClusterFile>,
+    environment: &Environment,
+) -> BackupStatus {
     match tokio::time::timeout(TIMEOUT, remote.client.api().backup_schedule()).await {
-        Ok(Ok(backups)) => describe(&backups, own_file(remote, environment).as_ref()),
+        Ok(Ok(backups)) => {
+            let mut status = describe(&backups, file);
+            status.warnings.extend(file.and_then(|_| kit_on_host(environment)).map(|warning| escaped(&warning)));
+            status
+        }
         Ok(Err(error)) if is_unknown_route(&error) => BackupStatus::default(),
         _ => {
             let warning = has_backups.then(|| "the recovery kit could not be checked; try again".to_owned());
@@ -44,6 +55,11 @@ pub(super) fn own_file(remote: &Remote, environment: &Environment) -> Option<Clu
             || file.endpoint.as_ref() == Some(endpoint)
             || file.members.iter().any(|member| host_of(&member.address).eq_ignore_ascii_case(endpoint.host()))
     })
+}
+
+/// The warning about a kit that `entangle up` has written on this host, and that is still there.
+pub(super) fn kit_on_host(environment: &Environment) -> Option<String> {
+    first_kit::warning(&HostSettings::find(environment).ok()??.keys)
 }
 
 fn describe(backups: &Backups, file: Option<&ClusterFile>) -> BackupStatus {

@@ -164,11 +164,11 @@ fn if_absent_can_be_repeated_and_errors_name_what_was_typed() {
         }
     }
     assert_eq!(run("keys add app --if-absent --allow write:s3://box/").succeeded().unwrap().err, "");
-    let differing = run("keys add app --if-absent --admin").succeeded().unwrap();
-    assert!(differing.err.contains("has other rights") && says(&differing, "allow write:s3://box"), "{differing:?}");
 
     for (line, code, expected) in [
         ("keys add app --if-absent --secret-file other", 1, "with another secret"),
+        ("keys add app --if-absent --admin", 1, "with other rights"),
+        ("keys add app --if-absent --expires 30d", 1, "never expires"),
         ("bucket create box", 1, "exists"),
         ("bucket create box --if-absent --location europe", 1, "not listed in the location europe"),
         ("bucket create Photos", 1, "`Photos` is not a valid bucket name: use 3 to 63 lower-case letters"),

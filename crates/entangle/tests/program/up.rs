@@ -206,6 +206,10 @@ fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
     hosts.run(&["up", "--step", "enrol", "--name", "node-1", "--new"]).succeeded().unwrap();
     let first = hosts.up(&["--name", "node-1", "--new"]);
     assert_eq!((&first.document["backup"]["keep"], &first.document["backup_changed"]), (&json!(30), &json!(true)));
+    assert!(hosts.report("node-1")["warnings"].to_string().contains("kit is still on this host"));
+    let alone = hosts.on("node-1", &["doctor"]);
+    assert!(alone.out.contains("Not stored yet") && alone.out.contains("problem  health: node-2"), "{alone:?}");
+    blocking(|| hosts.on("node-1", &["status"]).provided(|ended| ended.out.contains("but not members: node-2")));
     fs::rename(&kit, hosts.place.path("stored-kit")).unwrap();
     let second = hosts.up(&[&hosts.token("node-1", 1)]);
     assert_eq!(second.text("ca_fingerprint"), first.text("ca_fingerprint"));
@@ -224,11 +228,12 @@ fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
     let replaced = hosts.run(&["--json", "up", "--foreground", "--name", "node-2", "--replace-schedule"]);
     assert_eq!((replaced.code, &replaced.json()["backup"]["keep"]), (0, &json!(30)), "{replaced:?}");
 
-    for (node, name) in [(first, "node-1"), (second, "node-2")] {
-        node.kill();
-        hosts.wipe(name);
-    }
+    [first, second].into_iter().for_each(Serving::kill);
+    hosts.wipe("node-1");
     hosts.assert_refused(&["--name", "node-1", "--new"], "already holds backups");
+    hosts.run(&["restore", "--kit", "stored-kit", "--name", "node-1"]).succeeded().unwrap();
+    let _restored = hosts.up(&["--name", "node-1"]);
+    hosts.assert_refused(&[&hosts.token("node-1", 1)], "that node must never run again");
 }
 
 #[test]
@@ -299,10 +304,9 @@ fn the_service_is_started_after_the_enrolment_and_its_failure_is_reported() {
 
     assert_eq!(hosts.run(&["up", "--name", "node-1"]).code, 2);
     assert!(calls().contains("setpriv --reuid store --regid store") && !calls().contains("enable"), "{}", calls());
-    for call in [format!("install -d -m 700 -o store -g store {root}/volume-keys\n"), "systemctl daemon-reload".into()]
-    {
-        assert!(calls().replace("//", "/").contains(&call.replace("//", "/")), "{}", calls());
-    }
+    let is_root = rustix::process::geteuid().is_root();
+    assert_eq!(calls().contains("install -d -m 700 -o store -g store /proc/"), is_root, "{}", calls());
+    assert!(calls().contains("systemctl daemon-reload"), "{}", calls());
     let drop_in = fs::read_to_string(hosts.place.path("drop-in")).unwrap();
     assert!(drop_in.contains("/volume\"\nReadWritePaths=\"-/") && drop_in.ends_with("/volume-keys\"\n"), "{drop_in}");
     fs::write(hosts.place.path("failed"), "").unwrap();

@@ -10,6 +10,7 @@ use client::Endpoint;
 
 use crate::commands::kit::KitState;
 use crate::commands::serve::quoted;
+use crate::settings::cluster_file::ClusterFile;
 
 pub(super) struct Facts {
     pub(super) now_ms: u64,
@@ -26,6 +27,10 @@ pub(super) struct Facts {
     pub(super) backups: Result<Box<Backups>, String>,
     /// `None` if `backups` is an error.
     pub(super) kit: Option<KitState>,
+    /// The warning about a kit on the member that runs this command.
+    pub(super) kit_on_host: Option<String>,
+    /// The cluster file of the member that runs this command.
+    pub(super) file: Option<ClusterFile>,
 }
 
 pub(super) struct Group {

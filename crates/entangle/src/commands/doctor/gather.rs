@@ -29,7 +29,11 @@ const GROUPS_AT_ONCE: usize = 8;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fails only if the endpoint gives no status or no list of groups. Later failures become part of the facts.
-pub(super) async fn facts(remote: &Remote, file: Option<ClusterFile>) -> anyhow::Result<Facts> {
+pub(super) async fn facts(
+    remote: &Remote,
+    file: Option<ClusterFile>,
+    kit_on_host: Option<String>,
+) -> anyhow::Result<Facts> {
     let names = remote.groups().await?;
     // Any node reports the health of all groups, so this must not depend on the group in `--group`.
     let any = remote.without_group(TIMEOUT)?;
@@ -58,6 +62,8 @@ pub(super) async fn facts(remote: &Remote, file: Option<ClusterFile>) -> anyhow:
         groups,
         backup_key: backup_key.map(Parsed::into_inner).map_err(|failure| failure.sentence),
         kit: backups.as_ref().ok().map(|backups| KitState::of(backups, file.as_ref())),
+        kit_on_host,
+        file,
         backups,
     })
 }

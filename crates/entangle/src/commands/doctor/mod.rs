@@ -22,6 +22,8 @@ pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Envir
         return Err(Failure::usage("--skip names every check; leave one out").into());
     }
     let remote = Remote::open_for(&args.remote, environment, gather::TIMEOUT)?;
-    let facts = Box::pin(gather::facts(&remote, status_backups::own_file(&remote, environment))).await?;
+    let file = status_backups::own_file(&remote, environment);
+    let kit_on_host = file.as_ref().and_then(|_| status_backups::kit_on_host(environment));
+    let facts = Box::pin(gather::facts(&remote, file, kit_on_host)).await?;
     Ok(report::of(&facts, &chosen, checks::run(&facts, &chosen), console.style))
 }

@@ -8,9 +8,11 @@ use std::path::Path;
 
 use api::backups::{Backups, NewSchedule, Schedule};
 
+use super::first_kit;
 use super::host::Host;
 use super::secrets::Secrets;
 use crate::commands::kit::{self, KitState, Written};
+use crate::commands::serve::absolute;
 use crate::commands::{backup_schedule, release};
 use crate::console::Console;
 use crate::exit::Failure;
@@ -67,6 +69,10 @@ pub(super) async fn apply(host: &Host, remote: &Remote, request: &Request, conso
     let mut outcome = Outcome::default();
     if remote.request(|api| api.status()).await.is_ok_and(|status| status.quarantined == Some(true)) {
         outcome.warnings.extend(release::QUARANTINED.lines().map(str::to_owned));
+        if request.secrets.file.is_some() || request.secrets.key.is_some() || request.replaces {
+            let problem = "The schedule and its secrets were not changed; repeat this command after the release.";
+            outcome.problems.push(problem.to_owned());
+        }
         return outcome;
     }
     let mut backups = match remote.request(|api| api.backup_schedule()).await {
@@ -95,7 +101,7 @@ pub(super) async fn apply(host: &Host, remote: &Remote, request: &Request, conso
     let state = KitState::of(&backups, Some(&host.file));
     // The operator has moved an earlier kit away, and would not notice another one.
     if matches!(state, KitState::Missing) && request.may_change && host.file.backup.is_some() {
-        match Box::pin(kit::write(remote, Some(&host.file.path), Path::new(kit::FILE_NAME), false)).await {
+        match Box::pin(write_kit(host, remote)).await {
             Ok(written) => outcome.kit = Some(written),
             Err(failure) => outcome.problems.push(format!(
                 "No recovery kit was written, and no backup can be restored without one; run `entangle kit write FILE`. \
@@ -103,9 +109,16 @@ pub(super) async fn apply(host: &Host, remote: &Remote, request: &Request, conso
             )),
         }
     } else {
-        outcome.warnings.extend(state.warning().map(|warning| format!("Warning: {warning}")));
+        let warnings = state.warning().into_iter().chain(first_kit::warning(&host.settings.keys));
+        outcome.warnings.extend(warnings.map(|warning| format!("Warning: {warning}")));
     }
     outcome
+}
+
+async fn write_kit(host: &Host, remote: &Remote) -> Result<Written, Failure> {
+    let (keys, path) = (&host.settings.keys, absolute(Path::new(kit::FILE_NAME)));
+    first_kit::note(keys, &path).map_err(|error| Failure::failed(format!("{}: {error}", keys.display())))?;
+    kit::write(remote, Some(&host.file.path), &path, false).await
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -75,6 +75,15 @@ impl Enrolment<'_> {
                 invitation.token.cluster()
             )));
         }
+        // Its old node would form the lost cluster again with the other old nodes, beside the restored one.
+        if invitation.is_some_and(|invitation| invitation.has_other_ca(&settings.keys)) {
+            return Err(Failure::failed(format!(
+                "this host has an earlier node, and the cluster's keys have changed between that node and this line, as \
+                 after a restore or a rescue. Then that node must never run again: stop it, move {data} and {keys} away, \
+                 keep them for their newer writes, and repeat this command. If only `entangle cluster rotate-keys` has \
+                 run, leave out the token"
+            )));
+        }
         if let Some(region) =
             cluster::stored_region(&settings.keys).map_err(failure)?.filter(|region| *region != member.region)
         {

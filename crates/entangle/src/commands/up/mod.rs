@@ -6,6 +6,7 @@
 mod backups;
 mod checks;
 mod enrol;
+pub(super) mod first_kit;
 pub(super) mod host;
 mod invitation;
 pub(super) mod network;
@@ -13,6 +14,7 @@ mod report;
 mod sandbox;
 mod secrets;
 pub(super) mod service;
+mod unclaimed;
 
 use std::path::Path;
 

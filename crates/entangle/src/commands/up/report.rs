@@ -13,7 +13,7 @@ use server::{cluster, credentials};
 
 use super::backups::{self, Outcome};
 use super::host::Host;
-use super::invitation::Invitation;
+use super::invitation::{Invitation, Recipient, mesh_ca};
 use crate::commands::kit::Written;
 use crate::commands::serve::{absolute, quoted};
 use crate::console::{Align, Console, Report, Style, columns, escaped, table, wrap};
@@ -316,7 +316,9 @@ async fn invite(host: &Host, member: &str) -> Result<Invitation, Failure> {
     let mut new = NewToken::from(TokenRequest { role: TokenRole::Member, ..TokenRequest::default() });
     new.valid_s = NonZeroU32::new(TOKEN_VALID_S);
     let token = cluster::issue_token_for(&host.settings.keys, &new).map_err(|error| Failure::from(&error))?;
-    Ok(Invitation { token, recipient: Some((member.to_owned(), host.file.digest())) })
+    let recipient =
+        Recipient { member: member.to_owned(), file: host.file.digest(), mesh_ca: mesh_ca(&host.settings.keys) };
+    Ok(Invitation { token, recipient: Some(recipient) })
 }
 
 fn state_of(member: &Member, members: &MemberRoles) -> State {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
@@ -14,6 +13,7 @@ use super::host::Host;
 use super::invitation::Invitation;
 use super::sandbox::{DROP_IN, Sandbox};
 use super::secrets::{self, Secrets};
+use super::unclaimed::Unclaimed;
 use crate::cli::up::UpArgs;
 use crate::console::{Console, Report};
 use crate::exit::{Exit, Failure};
@@ -109,15 +109,16 @@ impl Service {
         let host = Host::load(&self.config, name.map(str::to_owned), &environment)?;
         let state = self.directory.as_deref();
         // A relative path, which a variable may give, starts in the state directory.
-        let is_outside = |path: &PathBuf| path.is_absolute() && !state.is_some_and(|state| path.starts_with(state));
-        let own: Vec<PathBuf> = host.own_directories().into_iter().filter(is_outside).collect();
+        let own: Vec<PathBuf> = host.own_directories().into_iter().filter(|path| path.is_absolute()).collect();
         let all = [own.clone(), host.shared_directories()].concat();
         let closed = self.sandbox.closed(state, &all)?;
+        state.map(|state| self.give(state)).transpose()?;
         // Once a directory has been in use, an empty one may be a mount point that lacks its volume.
         let is_new_host = !host.has_data()? && !host.has_key_file(server::POLICY_FILE)?;
         for directory in own.iter().filter(|directory| is_new_host || closed.contains(&directory.as_path())) {
-            if is_unclaimed(directory) {
-                self.give(directory)?;
+            let failed = |error| needs_root(format!("{}: {error}", directory.display()));
+            if let Some(unclaimed) = Unclaimed::open(directory).map_err(failed)? {
+                self.give(&unclaimed.path())?;
             }
         }
         if closed.is_empty() {
@@ -223,17 +224,6 @@ impl Service {
                     .collect(),
             },
         }))
-    }
-}
-
-/// Whether a directory is missing, or is like a new file system: empty, and writable only for root.
-fn is_unclaimed(directory: &Path) -> bool {
-    match directory.metadata() {
-        Ok(found) => {
-            let is_empty = files::is_empty(directory, &[]).unwrap_or(false);
-            found.is_dir() && found.uid() == 0 && found.mode() & 0o022 == 0 && is_empty
-        }
-        Err(error) => error.kind() == ErrorKind::NotFound,
     }
 }
 

@@ -63,6 +63,9 @@ pub(super) fn drill(facts: &Facts, found: &mut Findings) {
 }
 
 pub(super) fn kit(facts: &Facts, found: &mut Findings) {
+    if let Some(warning) = &facts.kit_on_host {
+        found.add(Warning, None, format!("Not stored yet: {warning}."), "entangle kit check STORED-COPY", KIT);
+    }
     let (Some(_), Some(state)) = (recorded(facts, found), &facts.kit) else { return };
     match state {
         KitState::Current { .. } => {}

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 
 use api::health::HealthState;
 use api::mesh::{Mesh, RouteReason, UdpFault};
+use types::GroupId;
 
+use crate::commands::absent_members;
 use crate::commands::doctor::facts::{Facts, MemberStatus, Placed};
 use crate::commands::doctor::findings::Findings;
 use crate::commands::doctor::findings::Level::{Problem, Unknown, Warning};
@@ -41,6 +43,14 @@ pub(super) fn health(facts: &Facts, found: &mut Findings) {
     }
     for (placed, status) in found.reporting(facts) {
         beyond_state(placed, status, found);
+    }
+    let root = facts.groups.iter().find(|group| group.id == GroupId::ROOT.0);
+    if let Some((file, listing)) = facts.file.as_ref().zip(root.and_then(|root| root.listing.as_ref().ok())) {
+        let members: Vec<&str> = listing.members.iter().map(|member| member.name.as_str()).collect();
+        for name in absent_members::names(file, &members) {
+            let message = "The cluster file names this member, but it has not joined. Run its line on its host.";
+            found.add(Problem, Some(name), message, "entangle up", "docs/cluster.md#start-the-members");
+        }
     }
     for placed in facts.members().filter(|placed| placed.listing.maintenance == Some(placed.member.replica)) {
         let message = "The member holds the maintenance permit, which never expires. Return it once the work is done.";

@@ -87,6 +87,8 @@ fn sound() -> Facts {
         groups: vec![Group { id: 1, name: None, listing: Ok(listing) }],
         backup_key: Ok(BackupKey::default()),
         backups: Ok(sound_backups()),
+        kit_on_host: None,
+        file: None,
         kit: Some(KitState::Current { id: "k".into(), created_ms: NOW_MS }),
     }
 }
@@ -374,6 +376,7 @@ fn the_drill_and_the_kit() {
     expect(
         Check::Kit,
         &[
+            (|facts| facts.kit_on_host = Some("it is here".into()), Warning, "it is here"),
             (|facts| facts.kit = Some(KitState::Missing), Problem, "entangle kit write FILE"),
             (|facts| facts.kit = Some(KitState::NoSchedule), Warning, "does not back itself up"),
             (
