@@ -221,7 +221,8 @@ impl Remote {
             }
             Error::Tls { source, .. } => {
                 let advice = if self.connection.source == Source::Saved {
-                    "--ca and ENTANGLE_CA override the saved CA; if the CA has changed, log in again with --fingerprint or --ca"
+                    "--ca and ENTANGLE_CA override the saved CA; if the CA has changed, log in again with --fingerprint or --ca, \
+                     or first run `entangle logout` if the system trusts the new one"
                 } else if self.connection.source == Source::Host && self.connection.options.ca.is_some() {
                     "check `tls` in this host's settings, and --ca and ENTANGLE_CA, which override it"
                 } else if self.connection.options.ca.is_some() {

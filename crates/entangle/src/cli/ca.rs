@@ -8,8 +8,8 @@ use frontend::Fingerprint;
 /// `entangle ca`
 #[derive(Args, Debug)]
 pub(crate) struct CaArgs {
-    /// URL of a member's S3 port [env: ENTANGLE_ENDPOINT, AWS_ENDPOINT_URL] [default: the saved connection, or this
-    /// host's node]
+    /// URL of a member's S3 port [env: ENTANGLE_ENDPOINT, AWS_ENDPOINT_URL] [default: this host's node, or the
+    /// saved connection]
     #[arg(long, value_name = "URL")]
     pub(crate) endpoint: Option<String>,
     /// Trust the endpoint only if its CA has this fingerprint [default: an unknown CA is shown at a terminal]

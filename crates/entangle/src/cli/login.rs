@@ -20,8 +20,7 @@ pub(crate) struct LoginArgs {
     /// Take the key from the credentials file in this keys directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["access_key", "secret_file"])]
     pub(crate) keys: Option<PathBuf>,
-    /// CA certificate (PEM) to trust for HTTPS instead of the system's; a copy is saved [env: ENTANGLE_CA,
-    /// AWS_CA_BUNDLE]
+    /// CA certificate (PEM) to trust for HTTPS instead of the system's; a copy is saved [env: ENTANGLE_CA]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// Fetch and save the endpoint's CA if it has this fingerprint, which `entangle ca` prints on a member's host

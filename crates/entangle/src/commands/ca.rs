@@ -39,10 +39,15 @@ pub(super) async fn run(args: &CaArgs, console: Console, environment: &Environme
     })?;
     let (certificate, fingerprint) =
         Box::pin(fetch(&remote, if args.newest { NEWEST_CA_PATH } else { CA_PATH })).await?;
-    console.remark(&format!("the CA's fingerprint is {fingerprint}"));
+    console.remark(&format!("the CA of {endpoint} has the fingerprint {fingerprint}"));
     let (endpoint, fingerprint) = (endpoint.to_string(), fingerprint.to_string());
     let document = json!({ "endpoint": endpoint, "fingerprint": fingerprint, "certificate": certificate });
     Ok(Report::done(document, certificate))
+}
+
+/// Whether the node is known to use the private CA.
+pub(super) async fn is_in_use(remote: &Remote) -> bool {
+    fetch(remote, CA_PATH).await.is_ok()
 }
 
 /// The certificate in PEM, and its fingerprint.

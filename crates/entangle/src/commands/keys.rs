@@ -127,14 +127,14 @@ async fn existing(remote: &Remote, id: &str, request: &NewKey, console: Console)
         )));
     }
     if request.expires_ms.is_some() && expires_ms.is_none() {
-        console.remark(&format!(
-            "warning: the access key {id} never expires; run `entangle keys update {id} --expires WHEN`"
-        ));
+        return Err(Failure::failed(format!(
+            "the access key {id} exists already, and never expires; run `entangle keys update {id} --expires WHEN`"
+        )));
     }
     if request.rights.as_ref().zip(key.rights.as_ref()).is_some_and(|(asked, held)| !are_same(asked, held)) {
-        console.remark(&format!(
-            "warning: the access key {id} has other rights than these flags give; change them with `entangle keys update {id}`"
-        ));
+        return Err(Failure::failed(format!(
+            "the access key {id} exists already, with other rights; change them with `entangle keys update {id}`"
+        )));
     }
     let text = format!(
         "{}\nThis key exists already, and is unchanged. If its secret is lost, run `entangle keys rotate {id}`.",
@@ -314,6 +314,7 @@ pub(super) async fn run_rotate_cluster(
         return Err(Failure::usage("--access-keys needs an access key, because the rotation ends all sessions").into());
     }
     let backup = LastBackup::read(&remote).await;
+    let has_private_ca = Box::pin(super::ca::is_in_use(&remote)).await;
     let rotation = remote.request(|api| api.rotate_cluster_keys()).await?;
     let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
     let mut report = format!(
@@ -322,6 +323,10 @@ pub(super) async fn run_rotate_cluster(
          Back up a keys directory again: new data cannot be read without its file rotated.keys.\n",
         members.join(", ")
     );
+    if has_private_ca {
+        report += "The private CA for HTTPS is unchanged, and former members know its key. To replace it, see \
+                   docs/https.md#replace-the-ca.\n";
+    }
     let mut exposed: Vec<String> = rotation.exposed_access_keys.iter().map(|id| escaped(id)).collect();
     let mut rotated = Vec::new();
     if args.access_keys {

@@ -51,18 +51,19 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Takes the access key from flags, `ENTANGLE_*`, `AWS_*`, the keys directory, a chosen AWS profile, a saved connection,
-    /// the default AWS profile or this host's node, in this order.
+    /// the default AWS profile or this host's node, in this order. A member in a cluster file comes before the default profile.
     pub(crate) fn resolve(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
         Self::resolve_on(args, environment, || HostSettings::find(environment))
     }
 
     /// For a command that needs no access key. A key in the environment, which may be meant for another store, then has no
-    /// bearing on the endpoint.
+    /// bearing on the endpoint. A member's host comes before a saved connection, which may lead to another member or cluster.
     pub(crate) fn without_key(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
         let (saved, host) = (SavedConnections::read(environment)?, HostSettings::find(environment).ok().flatten());
         let is_open = find_endpoint(args, environment).is_none() && keys_ca(args, environment).is_none();
         let of_host = host.as_ref().and_then(|host| host.endpoint.parse::<Endpoint>().ok());
-        let (endpoint, source) = match (saved.current(), of_host) {
+        let is_member = host.as_ref().is_some_and(|host| host.is_in_cluster_file || host.ca.is_some());
+        let (endpoint, source) = match (saved.current().filter(|_| !is_member), of_host) {
             (Some(saved), _) if is_open => (saved.endpoint.clone(), Source::Saved),
             (None, Some(endpoint)) if is_open => (endpoint, Source::Host),
             _ => (endpoint(args, environment)?, Source::Given),
@@ -87,8 +88,8 @@ impl Connection {
         }
     }
 
-    /// The host comes last, and only replaces an unsigned request. A command that has a key keeps the default endpoint,
-    /// where a tunnel, a proxy or another node may listen.
+    /// Without a cluster file, the host comes last, and only replaces an unsigned request. A command that has a key keeps the
+    /// default endpoint, where a tunnel, a proxy or another node may listen.
     fn resolve_on(
         args: &RemoteArgs,
         environment: &Environment,
@@ -96,13 +97,41 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let connection = Self::without_host(args, environment)?;
         if connection.origin.is_some() || chooses_profile(args, environment) {
-            return Ok(connection.with_known_ca(args, environment, || find_host().ok().flatten()));
+            // Reading a cluster file may look up names, so it is left out where it cannot matter.
+            let host = if connection.source == Source::Saved { None } else { find_host().ok().flatten() };
+            let connection = match host.as_ref().filter(|host| host.is_in_cluster_file) {
+                Some(host) => connection.on_member(host, args, environment)?,
+                None => connection,
+            };
+            return Ok(connection.with_known_ca(args, environment, || host));
         }
         Ok(match find_host() {
             Ok(Some(host)) => connection.with_host(host, args, environment),
             Ok(None) => connection,
             Err(error) => Self { unused_host: Some(Failure::of(&error).sentence), ..connection },
         })
+    }
+
+    /// Adapts a connection that has a key to the host of a member in a cluster file.
+    fn on_member(mut self, host: &HostSettings, args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
+        // The default profile may be that of an application, or of the store for backups.
+        if !chooses_profile(args, environment) {
+            let unsigned = Some(Self::without_profile(args, environment)?).filter(|found| found.origin.is_none());
+            let of_host = unsigned.map(|unsigned| unsigned.with_host(host.clone(), args, environment));
+            if let Some(of_host) = of_host.filter(|of_host| of_host.origin.is_some()) {
+                return Ok(of_host);
+            }
+        }
+        // Plain HTTP cannot work on the default port if the member serves HTTPS there.
+        if let Ok(own) = host.endpoint.parse::<Endpoint>()
+            && own.is_https()
+            && own.port() == self.options.endpoint.port()
+            && find_endpoint(args, environment).is_none()
+            && self.options.endpoint.to_string() == DEFAULT_ENDPOINT
+        {
+            self.options.endpoint = own;
+        }
+        Ok(self)
     }
 
     fn without_host(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {

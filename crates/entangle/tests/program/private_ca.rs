@@ -79,12 +79,14 @@ fn a_rotation_and_a_restore_keep_the_ca_until_a_setting_selects_a_newer_one() {
     let (place, laptop) = (Place::new(), Place::new());
     let address = testkit::ports::free_address();
     let flags = ["--private-ca", "--s3", &address, "--mesh", "127.0.0.1:0"];
-    let node = place.serve(&[&flags[..], &["--bootstrap", "--name", "first"]].concat());
+    place.run(&["cluster", "init", "--data", "data", "--name", "first"]).succeeded().unwrap();
+    let node = place.serve(&flags);
     let first = ca(&place, &node, &[]);
     assert_eq!(ca(&place, &node, &["--newest"]), first);
     login(&laptop, &node, &["--fingerprint", first["fingerprint"].as_str().unwrap()]).succeeded().unwrap();
 
-    laptop.run(&["cluster", "rotate-keys"]).succeeded().unwrap();
+    let rotated = laptop.run(&["cluster", "rotate-keys"]).succeeded().unwrap();
+    assert!(rotated.out.contains("The private CA for HTTPS is unchanged"), "{rotated:?}");
     let newest = ca(&place, &node, &["--newest"])["fingerprint"].as_str().unwrap().to_owned();
     assert_ne!(first["fingerprint"], newest);
     fs::write(laptop.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();

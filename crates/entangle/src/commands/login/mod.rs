@@ -30,6 +30,9 @@ pub(super) async fn run_login(args: &LoginArgs, console: Console, environment: &
     let (credentials, origin) = key::find(args, environment)?;
     let options = Options { credentials: Some(credentials.clone()), ca: ca.clone(), ..Options::new(endpoint.clone()) };
     check(&Remote::with_options(options, origin.clone())?, &origin).await?;
+    // That bundle may be the system's, and a copy of it would go out of date.
+    let bundle = environment.get("AWS_CA_BUNDLE").filter(|_| !names_ca && environment.get("ENTANGLE_CA").is_none());
+    let ca = ca.filter(|ca| bundle.is_none_or(|bundle| ca.as_os_str() != bundle));
     let file = SavedConnections::save(environment, &endpoint, &credentials, ca.as_deref())?;
 
     let (id, file) = (credentials.access_key(), file.display().to_string());

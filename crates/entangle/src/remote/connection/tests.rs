@@ -295,3 +295,21 @@ fn a_ca_of_the_endpoint_comes_before_that_of_aws_and_after_a_named_one() {
     assert_eq!(resolve(&endpoint_flag(SAVED), &own_key).ca, saved);
     assert_eq!(resolve(&none, &[("ENTANGLE_CA", "own.pem")]).ca, Some("own.pem".into()));
 }
+
+#[test]
+fn a_member_in_a_cluster_file_comes_before_the_default_profile_and_the_plain_default_endpoint() {
+    const HOST: &str = "https://node-1.example.org:9000";
+    let (home, keys) = (Home::new(&key("default", "of-default"), ""), tempfile::tempdir().unwrap());
+    credentials::write(&credentials::path_in(keys.path()), &Credentials::new("of-host", SECRET)).unwrap();
+    for (is_in_cluster_file, variables, endpoint, id) in [
+        (true, &[][..], HOST, "of-host"),
+        (true, &[("AWS_PROFILE", "default")][..], HOST, "of-default"),
+        (true, &[("AWS_ACCESS_KEY_ID", "named"), ("AWS_SECRET_ACCESS_KEY", SECRET)][..], HOST, "named"),
+        (true, &[("AWS_ENDPOINT_URL", "http://127.0.0.1:1")][..], "http://127.0.0.1:1", "of-default"),
+        (false, &[][..], DEFAULT_ENDPOINT, "of-default"),
+    ] {
+        let host = HostSettings { is_in_cluster_file, ..host(HOST, keys.path()) };
+        let found = Connection::resolve_on(&RemoteArgs::default(), &home.environment(variables), || Ok(Some(host)));
+        assert_eq!(chosen(&found.unwrap()), (endpoint.to_owned(), Some(id)), "{variables:?}");
+    }
+}
