@@ -72,7 +72,7 @@ fn describe(backups: &Backups, file: Option<&ClusterFile>) -> BackupStatus {
     let kit_note = if let KitState::Current { id, .. } = &kit { format!("; kit {id}") } else { String::new() };
     let row = format!("every {} to {}; {drill}{kit_note}", when::argument(schedule.every_s), escaped(&schedule.to));
     let suspended = backups.suspended.iter().map(|reason| format!("the scheduled backups do not run: {reason}"));
-    let undone = [&backups.backup, &backups.verification, &backups.drill].into_iter().filter_map(|task| {
+    let undone = [&backups.backup, &backups.drill].into_iter().filter_map(|task| {
         let run = task.last.as_ref()?;
         Some(format!("the last {}: {}", run.task, run.warning.as_ref()?))
     });

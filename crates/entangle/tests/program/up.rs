@@ -231,7 +231,7 @@ fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
     [first, second].into_iter().for_each(Serving::kill);
     hosts.wipe("node-1");
     hosts.assert_refused(&["--name", "node-1", "--new"], "already holds backups");
-    hosts.run(&["restore", "--kit", "stored-kit", "--name", "node-1"]).succeeded().unwrap();
+    hosts.run(&["restore", "--kit", "stored-kit", "--name", "node-1", "--yes"]).succeeded().unwrap();
     let _restored = hosts.up(&["--name", "node-1"]);
     hosts.assert_refused(&[&hosts.token("node-1", 1)], "that node must never run again");
 }

@@ -34,7 +34,11 @@ pub(super) fn backups(facts: &Facts, found: &mut Findings) {
     if !has_fault("backup", &backups.backup, (run, BACKUPS), found) && backups.backup.last_success.is_none() {
         found.add(Unknown, None, "The first scheduled backup has not finished yet.", SHOW, BACKUPS);
     }
-    has_fault("verification", &backups.verification, ("entangle backup schedule run --verify --wait", BACKUPS), found);
+    // A verification is also a backup, so the next backup ends its warning.
+    let verification = &backups.verification;
+    if verification.overdue || verification.last.as_ref().is_some_and(|run| run.error.is_some()) {
+        has_fault("verification", verification, ("entangle backup schedule run --verify --wait", BACKUPS), found);
+    }
 }
 
 pub(super) fn drill(facts: &Facts, found: &mut Findings) {
