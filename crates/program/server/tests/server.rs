@@ -86,3 +86,15 @@ async fn mistakes_are_reported_as_typed_errors() {
     let started = Server::start(config.clone()).await;
     assert!(matches!(started, Err(ServerError::Cluster(ClusterError::IdentityMissing(_)))));
 }
+
+#[test]
+fn a_bootstrap_that_was_interrupted_before_its_certificate_can_be_repeated() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = config(directory.path(), "one");
+    bootstrap(&config).unwrap();
+    for name in ["cluster.toml", "mesh.crt"] {
+        std::fs::remove_file(config.node.keys.join(name)).unwrap();
+    }
+    bootstrap(&config).unwrap();
+    assert!(cluster::is_in_cluster(&config.node.keys).unwrap());
+}

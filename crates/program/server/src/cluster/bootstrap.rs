@@ -55,6 +55,7 @@ pub fn bootstrap(first: &Bootstrap<'_>) -> Result<Identity, ClusterError> {
     let mut issued = authority.issue_identity(FIRST, &name, &clock).map_err(ClusterError::Name)?;
     // Of a founding that was broken off, the identity may be there, under its own name.
     if Identity::open(keys).is_err() {
+        remove_uncertified_key(keys)?;
         issued.save(keys)?;
     }
     // A single node may have rotated its keys, which then determine the CA key.
@@ -70,6 +71,18 @@ pub fn bootstrap(first: &Bootstrap<'_>) -> Result<Identity, ClusterError> {
     let record = Record::new(Some(region.to_owned()), vec![own]);
     record.write(keys)?;
     Ok(identity)
+}
+
+/// An interruption between the two files of an identity leaves a key that no node has used, and that `save` would not replace.
+fn remove_uncertified_key(keys: &Path) -> Result<(), ClusterError> {
+    let (key, certificate) = (keys.join("mesh.key"), keys.join("mesh.crt"));
+    if certificate.try_exists().map_err(|error| ClusterError::Read(certificate, error))? {
+        return Ok(());
+    }
+    match fs::remove_file(&key) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(ClusterError::Write(key, error)),
+        _ => Ok(()),
+    }
 }
 
 /// The cluster of a data folder; `None` if it holds none yet.
