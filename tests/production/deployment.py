@@ -67,7 +67,9 @@ class Deployment:
     def set_up(self, *changes: tuple[str, str]) -> "Reading":
         """Follows the guide until the application has its key. Returns the guide, at its drill."""
         self.write_files(*changes)
-        guide = Reading(self, "production.md")
+        return self.connect(Reading(self, "production.md"))
+
+    def connect(self, guide: "Reading") -> "Reading":
         guide.run("status --check", wait=True)
         secret = re.search(r"secret key +(\S+)", guide.run("keys add"))
         assert secret, "the application's secret was not printed"

@@ -5,7 +5,16 @@ import re
 from typing import Any
 
 import store
-from deployment import ENDPOINT, HEALTHY, KIT, MEMBERS, Deployment, announce, hosts_of
+from deployment import (
+    ENDPOINT,
+    HEALTHY,
+    KIT,
+    MEMBERS,
+    Deployment,
+    Reading,
+    announce,
+    hosts_of,
+)
 from harness.polling import until
 from manual import blocks
 from pages import Page, split_before
@@ -67,7 +76,13 @@ def arbiter(deployment: Deployment) -> None:
     """The commands are those of `guide`. Only the file differs, as the page says. The keys are on volumes of their own."""
     for name in MEMBERS:
         deployment.on(name, "mount --mkdir --types tmpfs --options mode=755 keys /var/lib/entangle/data-keys")
-    page = deployment.set_up(('"node-3.example.org"', '"node-3.example.org", role = "arbiter"'), ('on = "node-3"', 'on = "node-2"'))
+    deployment.write_files(('"node-3.example.org"', '"node-3.example.org", role = "arbiter"'), ('on = "node-3"', 'on = "node-2"'))
+    page = Reading(deployment, "production.md")
+    page.run_before("status --check")
+    assert "Cluster healthy; can lose 0 members" in wait_for(deployment, "entangle status --check")
+    # The page links to this choice.
+    deployment.shell.run("entangle bucket placement s3:// --members --min-copies 1")
+    deployment.connect(page)
     assert re.search(r"node-3 .*arbiter", deployment.shell.run("entangle cluster nodes"))
     deployment.check_with_aws("https://node-2.example.org:9000")
     deployment.wait_for_task("backup")
@@ -75,10 +90,14 @@ def arbiter(deployment: Deployment) -> None:
     photos = deployment.photos("https://node-2.example.org:9000")
     objects = photos.write_all_sizes("before", 2)
     page.run("entangle drill", shows="The drill passed.")
-    deployment.shell.run("entangle doctor")
+    wait_for(deployment, "entangle doctor")
     assert not deployment.network.hosts["node-3"].bodies()
     deployment.lose("node-1")
-    photos.check(objects | photos.write("without-a-centre", 4_000))
+    photos.check(objects | photos.write_all_sizes("without-a-centre", 1))
+
+
+def wait_for(deployment: Deployment, command: str) -> str:
+    return until(f"`{command}` succeeds", lambda: deployment.shell.run(command), pause_s=2, ignoring=(AssertionError,))
 
 
 def check_length() -> None:
