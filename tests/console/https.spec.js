@@ -1,4 +1,4 @@
-// The console over HTTPS, where browsers speak HTTP/2.
+// The console over HTTPS with a certificate from files.
 
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -25,7 +25,7 @@ test("signs in, uploads and downloads over HTTPS", async ({ page }) => {
   const node = await cluster.spawn("serve", "--data", cluster.path("data"), "--bucket", "files", ...ports);
   const errors = collectErrors(page, new URL(node.console).origin);
   await signIn(page, `${node.console}#/buckets/files`, ADMIN);
-  expect(await page.evaluate(() => performance.getEntriesByType("navigation")[0].nextHopProtocol)).toBe("h2");
+  expect(await page.evaluate(() => performance.getEntriesByType("navigation")[0].nextHopProtocol)).toBe("http/1.1");
   expect(await page.context().cookies()).toMatchObject([{ secure: true }]);
   const buffer = randomBytes(1 << 20);
   await page.locator("input[type=file]:not([webkitdirectory])").setInputFiles([

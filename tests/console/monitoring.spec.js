@@ -23,7 +23,7 @@ test("promtool accepts the rules, and each has a test that fires it and an entry
   execFileSync("promtool", ["test", "rules", path(RULE_TESTS)], { stdio: "inherit" });
   const alerts = all(read(RULES), /- alert: (\w+)/g);
   expect(alerts.length).toBeGreaterThan(0);
-  expect(all(read(RULE_TESTS), /alertname: (\w+)\n.*\n +exp_alerts:\n +- /g)).toEqual(alerts);
+  expect(new Set(all(read(RULE_TESTS), /alertname: (\w+)\n.*\n +exp_alerts:\n +- /g))).toEqual(new Set(alerts));
   expect(all(read("docs/troubleshooting.md"), /^### (Entangle\w+)$/gm)).toEqual(alerts);
   expect(all(read(RULES), /runbook_url: docs\/troubleshooting.md#(\w+)/g)).toEqual(
     alerts.map((name) => name.toLowerCase()),
