@@ -337,7 +337,12 @@ fn summary_text(Finished { restored, wanted, .. }: &Finished, console: Console) 
         "node",
         format!("{}, replica {replica}, the only member of epoch {epoch}, in {}", wanted.name, wanted.region),
     ));
-    let head = if missing.is_empty() && restored.backup.lacks_data {
+    let failed = restored.backup.other_groups.iter().filter(|group| group.backup.is_none());
+    let failed: Vec<&str> = failed.map(|group| group.name.as_str()).collect();
+    if !failed.is_empty() {
+        rows.push(("lacks groups", failed.join(", ")));
+    }
+    let head = if missing.is_empty() && (restored.backup.lacks_data || !failed.is_empty()) {
         style.bad(
             "The backup is restored, but it was incomplete when it was taken. Check `entangle status` once the node serves, \
              or choose another from `entangle backup list`.",

@@ -155,7 +155,7 @@ fn three_lost_hosts_return_from_the_kit_and_the_repository() {
 #[test]
 fn a_kit_is_private_outlives_a_note_and_is_not_lost_to_another() {
     let hosts = Hosts::single();
-    let _node = hosts.up(0, "--new");
+    let node = hosts.up(0, "--new");
     let last = hosts.back_up(0);
     let (text, shown) = (hosts.read(KIT), hosts.json(0, &format!("kit show {KIT} --secrets")));
     assert_eq!(fs::metadata(hosts.place.path(KIT)).unwrap().permissions().mode() & 0o777, 0o600);
@@ -186,6 +186,11 @@ fn a_kit_is_private_outlives_a_note_and_is_not_lost_to_another() {
     let written = hosts.json(0, &format!("kit write {KIT}"));
     let state = hosts.json(0, "status")["kit"].clone();
     assert_eq!((&state["state"], &state["id"]), (&json!("current"), &written["id"]));
+
+    hosts.write("plain.toml", "");
+    let mut laptop = hosts.command(0, &format!("kit write {KIT} --keys node-1-keys --endpoint {}", node.endpoint()));
+    laptop.env("ENTANGLE_CONFIG", hosts.place.path("plain.toml"));
+    assert!(Ended::of(laptop).sentence().contains("it has the cluster file"));
 
     let other = Hosts::single();
     let _other = other.up(0, "--new");
@@ -229,7 +234,7 @@ fn a_restore_runs_as_the_services_user_and_is_a_copy_while_the_cluster_may_run()
     // It accepts connections, and never responds.
     let silent = blocking(|| TcpListener::bind(&hosts.mesh[0]));
     hosts.assert_ends(0, &format!("restore --kit {KIT}"), 5, "the cluster may still run");
-    assert!(!hosts.place.path("node-1").exists());
+    assert_eq!(fs::read_dir(hosts.place.path("node-1")).into_iter().flatten().count(), 0, "the host can still join");
     drop(silent);
     hosts.assert_ends(0, &format!("restore --kit {KIT}"), 2, "add --yes");
 

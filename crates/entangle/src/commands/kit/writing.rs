@@ -202,6 +202,9 @@ fn reason_to_keep(text: &str, new: &Kit) -> Option<String> {
         Ok(old) if (&old.repository, &old.store_endpoint) != (&new.repository, &new.store_endpoint) => {
             Some(format!("it opens another repository, {}", old.repository))
         }
+        Ok(old) if old.cluster_file.is_some() && new.cluster_file.is_none() => {
+            Some("it has the cluster file, and this host has none".to_owned())
+        }
         Ok(_) => None,
     }
 }

@@ -248,7 +248,8 @@ fn confirm(backup: &Summary, can_ask: bool, console: Console) -> Result<(), Fail
     }
     let effect = format!(
         "The backup of {} ({}) takes the place of the cluster for good, without its later writes. Once it runs, it expires \
-         objects, sends events, and writes to the vaults and the repository. Say no if the data of any member has survived.",
+         objects, sends events, writes to the vaults, and resumes the backup's schedule, which may delete old backups. \
+         Say no if the data of any member has survived.",
         when::format(backup.created_ms),
         when::ago(backup.created_ms)
     );
