@@ -145,6 +145,7 @@ fn a_join_that_cannot_work_names_its_cause() {
     let spare = hosts.token("node-1", 1);
     let _second = hosts.up(&[&token]);
     hosts.assert_refused(&[&token.replace("node-2", "node-3")], "the token was used before");
+    hosts.assert_refused(&[&spare], "a node that did not join with this token");
     let mut twin = hosts.command(&["up", "--foreground", &spare]);
     twin.env("ENTANGLE_DATA", "twin");
     assert!(Ended::of(twin).sentence().contains("a running member is never replaced"));

@@ -23,6 +23,8 @@ use crate::settings::{Origin, Sourced, is_local};
 
 /// In the keys directory from before a join asks for admission until it is complete.
 const JOIN_KEY: &str = "join.key";
+/// In the keys directory: the ID of the token with which this host has joined.
+const TOKEN_ID: &str = "up-token-id";
 /// In the keys directory of every store.
 const CLUSTER_KEY: &str = "cluster.key";
 
@@ -75,13 +77,14 @@ impl Enrolment<'_> {
                 invitation.token.cluster()
             )));
         }
-        // Its old node would form the lost cluster again with the other old nodes, beside the restored one.
-        if invitation.is_some_and(|invitation| invitation.has_other_ca(&settings.keys)) {
+        // Its old node would form the lost cluster again with the other old nodes, beside the restored or rescued one.
+        if let Some(invitation) = invitation
+            && self.is_for_another_node(invitation, is_running)?
+        {
             return Err(Failure::failed(format!(
-                "this host has an earlier node, and the cluster's keys have changed between that node and this line, as \
-                 after a restore or a rescue. Then that node must never run again: stop it, move {data} and {keys} away, \
-                 keep them for their newer writes, and repeat this command. If only `entangle cluster rotate-keys` has \
-                 run, leave out the token"
+                "this host has a node that did not join with this token. After a restore or a rescue, that node must never \
+                 run again: stop it, move {data} and {keys} away, keep them for their newer writes, and repeat this \
+                 command. If it is still a member of the running cluster, leave out the token, and unset ENTANGLE_JOIN"
             )));
         }
         if let Some(region) =
@@ -105,8 +108,29 @@ impl Enrolment<'_> {
             return Ok(());
         }
         self.expect_no_lost_data()?;
+        if let Some(invitation) = invitation {
+            self.note_token(invitation)?;
+        }
         let own = self.own_addresses().await?;
         self.finish(&self.bind(own.clone()).await?, &own).await
+    }
+
+    /// Whether a token is meant to put a new node on this host, which has one. The host's own token may be repeated for
+    /// ever, and a new one may finish an interrupted join.
+    fn is_for_another_node(&self, invitation: &Invitation, is_running: bool) -> Result<bool, Failure> {
+        let (keys, token) = (&self.host.settings.keys, &invitation.token);
+        let is_own = files::read_text(keys.join(TOKEN_ID)).is_ok_and(|id| id.trim() == token.id().to_string());
+        // A host that joined with `serve` may still have that token in its environment.
+        let is_leftover =
+            invitation.member().is_none() && (is_running || token.expires_s() < crate::when::now_ms() / 1000);
+        Ok(!is_own && !is_leftover && (self.host.has_data()? || invitation.has_other_ca(keys)))
+    }
+
+    fn note_token(&self, invitation: &Invitation) -> Result<(), Failure> {
+        let path = self.host.settings.keys.join(TOKEN_ID);
+        files::write_durably(&path, invitation.token.id().to_string().as_bytes()).map_err(|error| {
+            Failure::failed(format!("{}: {error}; run this command as the node's user", path.display()))
+        })
     }
 
     async fn create(&self, secrets: &Secrets) -> Result<(), Failure> {
@@ -186,6 +210,7 @@ impl Enrolment<'_> {
         self.open_keys().await?;
         // A used token admits the same key again, so an interrupted join can be repeated.
         JoinKey::read_or_create(&settings.keys).map_err(|error| failure(error.into()))?;
+        self.note_token(invitation)?;
         let joined = cluster::join(&settings.server_config(None), Some(&member.name), &invitation.token).await;
         joined.map_err(|error| match error {
             ClusterError::Join(error) => explain_refusal(&error, invitation),

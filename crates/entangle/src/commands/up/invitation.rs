@@ -29,8 +29,8 @@ pub(super) struct Recipient {
     pub(super) mesh_ca: u32,
 }
 
-/// A short hash of the key of the mesh's CA in a keys directory; 0 if that cannot be read. A restore and a rescue keep the
-/// cluster's ID, and replace this key.
+/// A short hash of the key of the mesh's CA in a keys directory; 0 if that cannot be read. A restore keeps the
+/// cluster's ID, and replaces this key.
 pub(super) fn mesh_ca(keys: &Path) -> u32 {
     let fingerprint = fingerprint_of_file(&keys.join(MESH_CA_FILE)).map(|fingerprint| fingerprint.to_string());
     fingerprint.and_then(|text| u32::from_str_radix(text.strip_prefix("sha256:")?.get(..8)?, 16).ok()).unwrap_or(0)
