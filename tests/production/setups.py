@@ -54,7 +54,7 @@ def guide(deployment: Deployment) -> None:
     deployment.shell.run("apt-get install --yes --quiet=2 curl jq >/dev/null")
     check_monitoring(deployment)
     deployment.shell.run("entangle ledger verify --trust-file keys/policy")
-    assert "plain" in deployment.shell.run("entangle doctor", fails=True)
+    assert "plain" in deployment.on("node-1", "entangle doctor", fails=True)
 
     announce("node-2 loses power")
     host = deployment.network.hosts["node-2"]
