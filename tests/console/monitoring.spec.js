@@ -55,6 +55,9 @@ test.describe("a Prometheus that scrapes three members, a second group and a gat
     await cluster.native("POST", "storage", { placement: { bucket: "data", vaults: ["near"], force: true } });
     await cluster.run("scrub");
     await cluster.native("POST", "last-backup", { created_ms: Date.now() });
+    mkdirSync(cluster.path("backups"));
+    const schedule = { to: cluster.path("backups"), shared_directory: true, every_s: 86_400 };
+    await cluster.native("PUT", "backup-schedule", { schedule });
     mkdirSync(cluster.path("disk"));
     await cluster.native("POST", "disks", { add: { path: cluster.path("disk") } });
     await cluster.native("POST", "targets", { add: { name: "hook", settings: { url: `http://${gateway.admin}/` } } });
@@ -110,7 +113,9 @@ test.describe("a Prometheus that scrapes three members, a second group and a gat
   });
 
   test("the rules name real metrics, are quiet, and notice a dead member", async () => {
-    expect(await api("label/__name__/values")).toEqual(expect.arrayContaining(all(read(RULES), /\b(entangle_\w+)/g)));
+    // A figure that is unknown, such as the time until a new cluster is full, is declared but has no sample.
+    const scraped = [...(await api("label/__name__/values")), ...Object.keys(await api("metadata"))];
+    expect(all(read(RULES), /\b(entangle_\w+)/g).filter((name) => !scraped.includes(name))).toEqual([]);
     const active = async (selector) => [
       ...new Set((await query(`ALERTS{${selector}}`)).map(({ metric }) => metric.alertname)),
     ];
