@@ -78,6 +78,8 @@ def arbiter(deployment: Deployment) -> None:
         deployment.on(name, "mount --mkdir --types tmpfs --options mode=755 keys /var/lib/entangle/data-keys")
     deployment.write_files(('"node-3.example.org"', '"node-3.example.org", role = "arbiter"'), ('on = "node-3"', 'on = "node-2"'))
     page = Reading(deployment, "production.md")
+    page.run_before("# On node-3")
+    page.blocks[0].sample = page.blocks[0].sample.replace("node-3.example.org:9700  member", "node-3.example.org:9700  arbiter")
     page.run_before("status --check")
     assert "Cluster healthy; can lose 0 members" in wait_for(deployment, "entangle status --check")
     # The page links to this choice.
