@@ -60,6 +60,14 @@ fn manifests(place: &Place) -> Vec<PathBuf> {
     files(&place.path("repository/backups"))
 }
 
+/// Leaves the lock of a process that deletes old backups, for which every run waits.
+fn hold_up(place: &Place) -> PathBuf {
+    let lock = place.path("repository/locks/prune-test");
+    fs::create_dir_all(lock.parent().unwrap()).unwrap();
+    fs::write(&lock, "\n").unwrap();
+    lock
+}
+
 fn refusal(place: &Place, node: &Serving, command: &str) -> String {
     let ended = run(place, node, command);
     assert_eq!(ended.code, 1, "{command}: {ended:?}");
@@ -139,7 +147,7 @@ async fn a_backup_reads_back_only_what_it_adds_and_a_verification_repairs_the_re
 
     // The first scheduled backup has no verified one before it, so it finds the damage that it inherits.
     flip(body, 1000);
-    succeeds(&place, &node, &setting(&place, ""));
+    succeeds(&place, &node, &setting(&place, "--keep 2"));
     let repaired = backed_up(&admin).await;
     assert!(repaired.history[1].error.as_ref().unwrap().contains("damaged"), "{repaired:?}");
     assert_eq!(repaired.verification.last_success, repaired.backup.last_success);
@@ -152,6 +160,44 @@ async fn a_backup_reads_back_only_what_it_adds_and_a_verification_repairs_the_re
     assert!(fs::read(body).unwrap() == damaged && damaged != intact);
     succeeds(&place, &node, "backup schedule run --verify --wait");
     place.run(&["drill", "--from", "repository", "--key-file", "key"]).succeeded().unwrap();
+    assert_eq!(manifests(&place).len(), 5, "extra runs must not displace the backups of the last day");
+
+    fs::rename(place.path("repository"), place.path("unmounted")).unwrap();
+    fs::create_dir(place.path("repository")).unwrap();
+    assert!(refusal(&place, &node, "backup schedule run --wait").contains("may not be mounted"));
+}
+
+#[tokio::test]
+async fn a_run_does_not_delete_what_the_schedule_has_been_changed_to_keep() {
+    let place = with_key();
+    let node = place.serve(&[]);
+    let admin = node.client();
+    succeeds(&place, &node, "backup --to repository --key-file key");
+    let lock = hold_up(&place);
+    succeeds(&place, &node, &setting(&place, "--keep 1"));
+    awaited(&admin, |backups| backups.backup.running.is_some()).await;
+    succeeds(&place, &node, &setting(&place, "--keep 30"));
+    awaited(&admin, |backups| !backups.history.is_empty()).await;
+    fs::remove_file(lock).unwrap();
+    backed_up(&admin).await;
+    assert_eq!(manifests(&place).len(), 2);
+}
+
+#[tokio::test]
+async fn a_drill_that_finds_damage_starts_a_verification() {
+    let place = with_key();
+    let node = place.serve(&[]);
+    let admin = node.client();
+    admin.create_bucket("photos").await.unwrap();
+    admin.put_object("photos", "cat", vec![7; 300_000]).await.unwrap();
+    succeeds(&place, &node, &setting(&place, ""));
+    backed_up(&admin).await;
+    let blobs = files(&place.path("repository/blobs"));
+    flip(blobs.iter().max_by_key(|path| path.metadata().unwrap().len()).unwrap(), 1000);
+    succeeds(&place, &node, &setting(&place, "--drill-every 7d --drill-on only"));
+    let backups = awaited(&admin, |backups| backups.verification.last_success.is_some()).await;
+    assert!(backups.drill.last.unwrap().error.unwrap().contains("missing or damaged"));
+    succeeds(&place, &node, "backup schedule run --drill --wait");
 }
 
 #[tokio::test]
@@ -167,10 +213,7 @@ async fn another_member_takes_over_the_backup_of_one_that_dies() {
     eventually(async || admin.put_object("photos", "cat", "a cat").await).await;
     assert!(refusal(&place, &second, &setting(&place, "")).contains("--shared-directory"));
 
-    // The lock of a process that deletes old backups holds the run up.
-    let lock = place.path("repository/locks/prune-test");
-    fs::create_dir_all(lock.parent().unwrap()).unwrap();
-    fs::write(&lock, "\n").unwrap();
+    let lock = hold_up(&place);
     succeeds(&place, &second, &setting(&place, "--shared-directory --drill-every 7d --drill-on third"));
     let member = |run: &Option<api::backups::Run>| run.as_ref().and_then(|run| run.member.clone());
     awaited(&admin, |backups| member(&backups.backup.running).as_deref() == Some("first")).await;
@@ -219,6 +262,9 @@ async fn a_quarantined_copy_leaves_the_repository_alone_until_it_is_released() {
     succeeds(&place, &copy, "cluster release");
     assert!(backed_up(&admin).await.problems.is_empty());
     assert_ne!(manifests(&place), of_source);
+
+    let source = place.serve(&[]);
+    assert!(refusal(&place, &source, "backup schedule run --wait").contains("a second cluster with this ID"));
 }
 
 #[tokio::test]

@@ -104,6 +104,11 @@ impl Outcome {
         }
     }
 
+    /// Says how many SSE-KMS versions were verified without their keys.
+    pub(super) fn unchecked(&self) -> Option<String> {
+        self.untried.values().max().map(|versions| kms_keys::untried(*versions))
+    }
+
     pub(super) fn report(self, console: Console) -> Result<Report, Failure> {
         let taken = &self.taken;
         let mut rows = describe(&taken.backup);

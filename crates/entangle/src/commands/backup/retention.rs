@@ -48,7 +48,12 @@ pub(super) struct Retention<'a> {
 
 impl<'a> Retention<'a> {
     /// Only complete backups of this cluster's history count towards `--keep`. Any other stays until it is older than all of those.
-    pub(super) async fn plan(args: &'a BackupArgs, main: &Outcome, console: Console) -> Result<Self, RepositoryError> {
+    pub(super) async fn plan(
+        args: &'a BackupArgs,
+        main: &Outcome,
+        keep_since_ms: Option<u64>,
+        console: Console,
+    ) -> Result<Self, RepositoryError> {
         let parts = Parts::new(&args.to, &args.repository, &args.groups, console);
         let (kept, expired, last_of_history, undecided) = Default::default();
         let mut plan = Self { args, console, parts, kept, expired, last_of_history, undecided };
@@ -68,7 +73,7 @@ impl<'a> Retention<'a> {
             if !concerned.contains(&backup.id) {
                 continue;
             }
-            if wanted == 0 && is_continued {
+            if wanted == 0 && is_continued && keep_since_ms.is_none_or(|since_ms| backup.created_ms < since_ms) {
                 plan.expired.insert(backup.id.clone(), backup);
                 continue;
             }
@@ -77,7 +82,7 @@ impl<'a> Retention<'a> {
                 gaps.push(Gap { is_damage: false, reason: "it was taken with --group".to_owned() });
             }
             of_complete.visit(&backup, gaps.is_empty());
-            if wanted == 0 {
+            if wanted == 0 && !is_continued {
                 plan.last_of_history.insert(backup.id.clone());
             }
             wanted = wanted.saturating_sub(usize::from(is_own && gaps.is_empty()));

@@ -37,6 +37,14 @@ pub(super) struct Performed {
     pub(super) others: Vec<Result<Outcome, Failure>>,
 }
 
+/// What happens to the repository once the new backup is written.
+pub(super) struct Review {
+    /// `None` verifies nothing.
+    pub(super) extent: Option<Extent>,
+    /// Backups from this time on stay, even beyond `--keep`.
+    pub(super) keep_since_ms: Option<u64>,
+}
+
 pub(super) struct Run<'a> {
     pub(super) args: &'a BackupArgs,
     pub(super) remote: &'a Remote,
@@ -52,8 +60,8 @@ pub(super) struct Run<'a> {
 impl<'a> Run<'a> {
     /// The first of `groups` is the *main* one, which goes to `--to`: the root, or the one that `--group` names.
     pub(super) async fn execute(&self, groups: Vec<GroupName>) -> Result<Report, Failure> {
-        let extent = self.args.verify.then_some(Extent::Kept);
-        let Performed { groups, main, others } = Box::pin(self.perform(groups, extent)).await?;
+        let review = Review { extent: self.args.verify.then_some(Extent::Kept), keep_since_ms: None };
+        let Performed { groups, main, others } = Box::pin(self.perform(groups, review)).await?;
         let main = main.and_then(|main| main.report(self.console));
         if others.is_empty() {
             return main;
@@ -62,8 +70,8 @@ impl<'a> Run<'a> {
         Ok(every_group::combine(groups.into_iter().zip(reports).collect(), self.console))
     }
 
-    /// [`Run::execute`] without its report. Without an `extent`, nothing is verified.
-    pub(super) async fn perform(&self, groups: Vec<GroupName>, extent: Option<Extent>) -> Result<Performed, Failure> {
+    /// [`Run::execute`] without its report.
+    pub(super) async fn perform(&self, groups: Vec<GroupName>, review: Review) -> Result<Performed, Failure> {
         if self.is_quarantined {
             refuse_live_repository(&self.args.to, &self.repository).await?;
             for group in groups.iter().skip(1) {
@@ -73,7 +81,7 @@ impl<'a> Run<'a> {
         }
         let work = Box::pin(async {
             let Performed { groups, main, mut others } = self.take_all(groups).await?;
-            let main = async { self.review(main?, &mut others, extent).await }.await;
+            let main = async { self.review(main?, &mut others, review).await }.await;
             Ok::<_, Failure>((groups, main, others))
         });
         // Until the root's manifest names the new parts, only this lock keeps another run from deleting them.
@@ -151,7 +159,7 @@ impl<'a> Run<'a> {
         &self,
         mut main: Outcome,
         others: &mut [Result<Outcome, Failure>],
-        extent: Option<Extent>,
+        Review { extent, keep_since_ms }: Review,
     ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
         if extent.is_none() && self.args.keep.is_none() {
             return Ok((main, None));
@@ -159,7 +167,7 @@ impl<'a> Run<'a> {
         let (id, flag) = (main.taken.backup.id.clone(), if extent.is_some() { "--verify" } else { "--keep" });
         let failed =
             |error: RepositoryError| Failure::failed(format!("the backup {id} is written, but {flag} failed: {error}"));
-        let mut retention = Retention::plan(self.args, &main, self.console).await.map_err(failed)?;
+        let mut retention = Retention::plan(self.args, &main, keep_since_ms, self.console).await.map_err(failed)?;
         if let Some(extent) = extent {
             let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
             retention.verify(&mut main, &mut others, &extent, self.service.clone()).await.map_err(failed)?;

@@ -82,7 +82,8 @@ fn task(name: &'static str, status: &TaskStatus) -> Vec<Row> {
         (None, Some(seconds)) => format!("; the next in {}", when::span(seconds)),
         (None, None) => String::new(),
     };
-    let warning = status.last.as_ref().and_then(|run| run.warning.as_deref());
+    // A verification is also a backup, and that row has its warning for as long as it applies.
+    let warning = status.last.as_ref().filter(|_| name != "verification").and_then(|run| run.warning.as_deref());
     let warning = warning.map(|warning| ("", format!("warning: {}", escaped(warning))));
     [(name, last + &next)].into_iter().chain(warning).collect()
 }

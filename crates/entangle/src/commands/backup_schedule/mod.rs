@@ -2,11 +2,13 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
+//! | `credentials.rs` | the settings of a provider that the cluster stores |
 //! | `describe.rs` | the schedule and its runs as text |
 //! | `launch.rs` | the node's side: it starts a worker process for each run |
 //! | `worker.rs` | that process, which runs the code of `entangle backup` and `entangle drill` |
 //! | `guard.rs` | ends the worker when its node is gone, or a drill endangers the node |
 
+mod credentials;
 mod describe;
 mod guard;
 mod launch;
@@ -17,7 +19,9 @@ use std::time::Duration;
 
 use api::backups::{Backups, DrillSchedule, NewSchedule, Run, Schedule, Task};
 use serde_json::json;
+use types::GroupId;
 
+pub(crate) use self::credentials::credentials_from;
 pub(crate) use self::launch::worker_command;
 pub(crate) use self::worker::check_unused;
 use crate::cli::{ScheduleCommand, ScheduleRunArgs, ScheduleSetArgs};
@@ -31,21 +35,6 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 /// `--wait` gives up after this many polls in a row without a response.
 const MISSED_POLLS_MAX: u32 = 120;
 
-/// For each provider: its scheme, the variables that hold a secret, and those that go with them.
-const VARIABLES: [(&str, &[&str], &[&str]); 3] = [
-    (
-        "s3://",
-        &["AWS_SECRET_ACCESS_KEY"],
-        &["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION", "AWS_REGION"],
-    ),
-    ("gs://", &["GOOGLE_SERVICE_ACCOUNT_KEY"], &[]),
-    (
-        "az://",
-        &["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET"],
-        &["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_CLIENT_ID", "AZURE_TENANT_ID"],
-    ),
-];
-
 pub(super) async fn run(
     command: ScheduleCommand,
     console: Console,
@@ -54,7 +43,11 @@ pub(super) async fn run(
     Ok(match command {
         ScheduleCommand::Set(args) => set(&args, console, environment).await?,
         ScheduleCommand::Show(remote) => {
-            let backups = Remote::open(&remote, environment)?.request(|api| api.backup_schedule()).await?;
+            let remote = Remote::open(&remote, environment)?;
+            let backups = remote.request(|api| api.backup_schedule()).await?;
+            if let Some(problem) = absent_member(&remote, &backups).await {
+                console.remark(&format!("warning: {problem}"));
+            }
             let text = describe::backups(&backups, console);
             Report::done(backups.into_json(), text)
         }
@@ -67,19 +60,6 @@ pub(super) async fn run(
         }
         ScheduleCommand::Worker => Box::pin(worker::run(console, environment)).await?,
     })
-}
-
-/// The variables of a repository's provider as a credentials file; `None` unless one of them holds a secret.
-pub(crate) fn credentials_from(to: &str, environment: &Environment) -> Option<String> {
-    let (_, secrets, others) = VARIABLES.into_iter().find(|(scheme, ..)| to.starts_with(*scheme))?;
-    let value = |name: &str| {
-        // `Environment` has only the variables that commands read themselves.
-        let found =
-            if name.starts_with("AWS_") { environment.get(name).map(str::to_owned) } else { std::env::var(name).ok() };
-        found.filter(|value| !value.is_empty())
-    };
-    let line = |name: &&str| Some(format!("{name}='{}'\n", value(name)?.replace(['\r', '\n'], " ").trim()));
-    secrets.iter().any(|name| value(name).is_some()).then(|| secrets.iter().chain(others).filter_map(line).collect())
 }
 
 async fn set(args: &ScheduleSetArgs, console: Console, environment: &Environment) -> Result<Report, Failure> {
@@ -100,6 +80,7 @@ async fn set(args: &ScheduleSetArgs, console: Console, environment: &Environment
         }),
     };
     let credentials = args.store_credentials.as_deref().map(|path| read("--store-credentials", path)).transpose()?;
+    credentials::check(credentials.as_deref())?;
     let new = NewSchedule {
         schedule,
         credentials: credentials.or_else(|| args.member_credentials.then(String::new)),
@@ -109,6 +90,9 @@ async fn set(args: &ScheduleSetArgs, console: Console, environment: &Environment
     let remote = Remote::open(&args.remote, environment)?;
     let backups = remote.request(|api| api.set_backup_schedule(&new)).await?;
     let text = format!("{}\n\n{}", console.style.good("The schedule is set."), describe::backups(&backups, console));
+    if let Some(problem) = absent_member(&remote, &backups).await {
+        console.remark(&format!("warning: {problem}"));
+    }
     Ok(Report::done(backups.into_json(), text))
 }
 
@@ -131,15 +115,31 @@ async fn start(args: &ScheduleRunArgs, console: Console, environment: &Environme
         (false, false) => Task::Backup,
     };
     let remote = Remote::open(&args.remote, environment)?;
-    let earlier = newest_number(&*remote.request(|api| api.backup_schedule()).await?);
+    let before = remote.request(|api| api.backup_schedule()).await?;
+    if args.drill
+        && let Some(problem) = absent_member(&remote, &before).await
+    {
+        return Err(Failure::failed(problem));
+    }
     let backups = remote.request(|api| api.run_backup_task(task.clone())).await?;
     if !args.wait {
         let text = format!("The {task} is due now; `entangle backup schedule show` shows its result.");
         return Ok(Report::done(backups.into_json(), text));
     }
-    let run = wait(&remote, &task, earlier).await?;
+    let run = wait(&remote, &task, newest_number(&before)).await?;
     let exit = if run.error.is_some() { Exit::Failed } else { Exit::Done };
     Ok(Report { exit, text: describe::result(&run, console), json: json!({ "run": run }) })
+}
+
+/// Says so if the drill's member is known not to exist. A single node has no name, and runs every drill.
+async fn absent_member(remote: &Remote, backups: &Backups) -> Option<String> {
+    let name = &backups.schedule.as_ref()?.drill.as_ref()?.on;
+    let root = remote.for_group(GroupId::ROOT.0).ok()?;
+    let nodes = root.request(|api| api.members()).await.ok()?.into_inner().nodes;
+    let is_absent = !nodes.is_empty() && !nodes.iter().any(|node| node.member && node.name == *name);
+    is_absent.then(|| {
+        format!("no member of the root group is named {name:?}, so no drill runs; see `entangle cluster status`")
+    })
 }
 
 fn newest_number(backups: &Backups) -> u64 {
@@ -162,6 +162,11 @@ async fn wait(remote: &Remote, task: &Task, earlier: u64) -> Result<Run, Failure
         };
         missed_polls = 0;
         let is_scheduled = backups.schedule.is_some_and(|schedule| *task != Task::Drill || schedule.drill.is_some());
+        if *task == Task::Drill && backups.backup.last_success.is_none() && backups.backup.failures > 0 {
+            return Err(Failure::failed(
+                "no backup has succeeded, so the drill waits; see `entangle backup schedule show`",
+            ));
+        }
         let status = match task {
             Task::Drill => backups.drill,
             Task::Verification => backups.verification,
@@ -175,25 +180,5 @@ async fn wait(remote: &Remote, task: &Task, earlier: u64) -> Result<Run, Failure
                 "the {task} is no longer scheduled; see `entangle backup schedule show`"
             )));
         }
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use files::credentials::{CredentialsFile, SECRET_KEY};
-
-    use super::*;
-
-    #[test]
-    fn variables_become_credentials_only_with_a_secret_of_the_provider() {
-        let environment = |pairs: &[(&str, &str)]| {
-            Environment::new(pairs.iter().map(|(name, value)| (name.into(), value.into()))).unwrap()
-        };
-        let whole = environment(&[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "a #b+/=")]);
-        let file = CredentialsFile::parse(&credentials_from("s3://bucket", &whole).unwrap()).unwrap();
-        assert_eq!(file.profile(None).unwrap().get(SECRET_KEY), Some("a #b+/="));
-        assert_eq!(credentials_from("/backups", &whole), None);
-        assert_eq!(credentials_from("s3://bucket", &environment(&[("AWS_REGION", "eu-west-1")])), None);
     }
 }

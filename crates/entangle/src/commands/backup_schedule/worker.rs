@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use server::backups::{Assignment, BackupWork, CHECK_TIMEOUT, DrillWork, Target, Verdict, Work};
 
-use super::guard;
+use super::{credentials, guard};
 use crate::cli::kit::KitFile;
 use crate::cli::{BackupArgs, DrillArgs, RepositoryArgs};
 use crate::commands::backup::{self, REQUEST_TIMEOUT, scheduled};
@@ -46,6 +46,7 @@ pub(super) async fn run(console: Console, environment: &Environment) -> Result<R
     let assignment = std::io::stdin().read_line(&mut line).ok().and_then(|_| serde_json::from_str(&line).ok());
     let Assignment { target, work } = assignment.ok_or_else(|| Failure::usage("only a node runs this command"))?;
     guard::follow_node(if let Work::Drill(drill) = &work { Some(drill.directory.clone()) } else { None });
+    credentials::check(target.credentials.as_deref())?;
     let verdict = match &work {
         Work::Check { cluster } => Box::pin(check(&target, cluster, console)).await.map(|()| Verdict::default()),
         Work::Backup(work) => Box::pin(back_up(&target, work, console, environment)).await,
@@ -57,6 +58,7 @@ pub(super) async fn run(console: Console, environment: &Environment) -> Result<R
 
 /// Tries a repository without a cluster, and returns whether it has no backup under any key.
 pub(crate) async fn check_unused(schedule: &Schedule, credentials: Option<&str>) -> Result<bool, Failure> {
+    credentials::check(credentials)?;
     let target = Target {
         root: schedule.to.clone(),
         groups: Vec::new(),
@@ -129,7 +131,7 @@ async fn back_up(
     let credentials = Some(Credentials::new(access_key, secret).with_session_token(token));
     let remote = Remote::with_options(Options { credentials, ..Options::new(endpoint) }, "the schedule".to_owned())?;
     let remote = remote.without_group(REQUEST_TIMEOUT)?;
-    Box::pin(scheduled::take(&args, &remote, work.base.clone(), console, environment)).await
+    Box::pin(scheduled::take(&args, &remote, work, console, environment)).await
 }
 
 async fn run_drill(
@@ -155,8 +157,9 @@ async fn run_drill(
         let words = vec![format!("--from={}", target.root), format!("--backup={backup}")];
         let args = DrillArgs { repository: access(target), scratch: directory.clone(), ..parse(words)? };
         let report = drill::run(&args, console, environment).await.map_err(|error| Failure::of(&error))?;
+        let found_damage = report.exit == Exit::Unverified;
         let error = (report.exit != Exit::Done).then(|| problems(report.json));
-        Ok::<_, Failure>(Verdict { backup: Some(backup), error, ..Verdict::default() })
+        Ok::<_, Failure>(Verdict { backup: Some(backup), error, found_damage, ..Verdict::default() })
     });
     repository::without_pruning(&repository, drill).await.map_err(|error| Failure::from(&error))?
 }

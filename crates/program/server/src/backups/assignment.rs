@@ -77,6 +77,10 @@ pub struct BackupWork {
     pub credentials: (String, String, String),
     /// The complete backups to keep; `None` deletes none.
     pub keep: Option<u32>,
+    /// No backup from this time on is deleted, in Unix milliseconds.
+    pub keep_since_ms: Option<u64>,
+    /// A backup of another history from this time on shows that a second cluster writes to the repository.
+    pub rivals_since_ms: Option<u64>,
     /// Whether all kept backups are read back, and not only what the new one adds.
     pub verifies_all: bool,
     /// The ID of the last backup that was verified.
@@ -105,7 +109,7 @@ pub struct Verdict {
     pub error: Option<String>,
     /// What it has left undone.
     pub warning: Option<String>,
-    /// Whether the new backup has damaged files.
+    /// Whether the backup has damaged files.
     pub found_damage: bool,
     /// Whether the work was stopped from outside, which says nothing about the repository.
     pub is_interrupted: bool,

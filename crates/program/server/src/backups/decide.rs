@@ -14,6 +14,7 @@ pub(super) struct View<'a> {
     pub(super) is_on_duty: bool,
     /// Whether the member of the run in progress has left, or has been unreachable for a while.
     pub(super) is_occupant_lost: bool,
+    /// The cluster time, by which the catalog dates the runs.
     pub(super) now_ms: u64,
 }
 

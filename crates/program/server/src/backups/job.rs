@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::rows::ScheduleRow;
 use frontend::ForwardedRequests;
-use node::clock::{self, poll_pause};
+use node::clock::poll_pause;
 use node::{DRILL_DIRECTORY, Node, OperateError};
 use tokio::net::TcpListener;
 use types::backups::{NOTE_LEN_MAX, PRINCIPAL, RunResult, Schedule, ScheduleChange, Task};
@@ -67,7 +67,7 @@ impl Job {
             name: name.as_deref(),
             is_on_duty: self.node.member_for_backups() == Some(own),
             is_occupant_lost: self.observe_occupant(&row),
-            now_ms: clock::now().wall_ns / 1_000_000,
+            now_ms: self.node.now().unix_ms(),
         };
         match decide(&row, self.tasks, &view) {
             Decision::Wait => Ok(()),
@@ -86,7 +86,7 @@ impl Job {
         tracing::info!("the scheduled {name} begins");
         let verdict = tokio::select! {
             verdict = Box::pin(self.work(row, task)) => verdict.unwrap_or_else(Verdict::failed),
-            () = self.lost(number) => {
+            () = self.lost(number, kept(row).filter(|_| task != Task::Drill)) => {
                 tracing::warn!("the scheduled {name} is stopped, because the schedule has changed or another member has taken over");
                 return Ok(());
             }
@@ -95,6 +95,8 @@ impl Job {
             Some(error) => tracing::warn!(error = error.as_str(), "the scheduled {name} has failed"),
             None => tracing::info!(backup = verdict.backup.as_deref(), "the scheduled {name} has succeeded"),
         }
+        // The drill is repeated until a verification has replaced the damaged files. One request is enough for that.
+        let wants_verification = task == Task::Drill && verdict.found_damage && row.drill.failures == 0;
         let ending = if verdict.is_interrupted || (verdict.error.is_some() && !self.requests.is_ready()) {
             ScheduleChange::Abandon(number)
         } else {
@@ -109,15 +111,20 @@ impl Job {
         loop {
             match self.change(ending.clone()).await {
                 Err(OperateError::Write(error)) => self.node.job_write_failed(error),
+                Ok(()) if wants_verification => return self.change(ScheduleChange::Request(Task::Verification)).await,
                 ended => return ended,
             }
             poll_pause(POLL_EVERY).await;
         }
     }
 
-    /// Returns when the run no longer belongs to this member.
-    async fn lost(&self, number: u64) {
-        let has_ended = || self.node.backup_schedule().is_ok_and(|row| row.running(number).is_none());
+    /// Returns when the run no longer belongs to this member, or would delete more than the schedule now allows.
+    async fn lost(&self, number: u64, kept_by_run: Option<(u32, u64)>) {
+        let is_outdated = |row: &ScheduleRow| {
+            kept_by_run.is_some_and(|(count, span_ms)| kept(row).is_none_or(|now| now.0 > count || now.1 > span_ms))
+        };
+        let has_ended =
+            || self.node.backup_schedule().is_ok_and(|row| row.running(number).is_none() || is_outdated(&row));
         while !has_ended() && !self.node.is_quarantined() {
             self.node.job_succeeded();
             poll_pause(POLL_EVERY).await;
@@ -149,10 +156,13 @@ impl Job {
         let verifies_all = task == Task::Verification;
         // As with `backup --verify`, nothing is deleted while a backup may be damaged.
         let keep = schedule.keep.filter(|_| verifies_all || row.verification.failures == 0);
+        let span_ms = kept(row).map(|(_, span_ms)| span_ms).filter(|span_ms| *span_ms > 0);
         let work = Work::Backup(BackupWork {
             address: listener.local_addr().map_err(unusable)?,
             credentials: (access_key, secret.expose().to_owned(), token),
             keep,
+            keep_since_ms: span_ms.map(|span_ms| self.node.now().unix_ms().saturating_sub(span_ms)),
+            rivals_since_ms: self.rivals_since_ms(row, schedule).map_err(|error| error.to_string())?,
             verifies_all,
             base,
         });
@@ -164,6 +174,15 @@ impl Job {
             verdict.warning.get_or_insert_with(|| "nothing is deleted until a verification succeeds".to_owned());
         }
         Ok(verdict)
+    }
+
+    /// The first backup after a restore or a rescue expects to find later ones of its source. A rival counts as stopped once it
+    /// has missed two intervals.
+    fn rivals_since_ms(&self, row: &ScheduleRow, schedule: &Schedule) -> Result<Option<u64>, ReadError> {
+        let resumed_ms = self.node.takeover()?.map_or(0, |takeover| takeover.at.unix_ms());
+        let own_ms = row.backup.last_success.as_ref().map(|run| run.began_ms).filter(|began_ms| *began_ms > resumed_ms);
+        let recent_ms = self.node.now().unix_ms().saturating_sub(schedule.every_s.saturating_mul(2000));
+        Ok(own_ms.map(|own_ms| own_ms.max(recent_ms)))
     }
 
     fn drill(&self, schedule: &Schedule, backup: Option<String>) -> Result<DrillWork, &'static str> {
@@ -198,6 +217,14 @@ impl Job {
     async fn change(&self, change: ScheduleChange) -> Result<(), OperateError> {
         self.node.change_backup_schedule(PRINCIPAL, Vec::new(), change).await
     }
+}
+
+/// The number of backups that stay, and the age in milliseconds up to which all stay. Without the age, the retries of one bad
+/// hour would displace the backups of a week.
+fn kept(row: &ScheduleRow) -> Option<(u32, u64)> {
+    let schedule = row.schedule.as_ref()?;
+    let count = schedule.keep?;
+    Some((count, u64::from(count.saturating_sub(1)).saturating_mul(schedule.every_s).saturating_mul(1000)))
 }
 
 fn clip(mut text: String) -> String {

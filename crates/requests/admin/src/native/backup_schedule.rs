@@ -49,6 +49,12 @@ impl NativeRoutes {
         json(StatusCode::OK, &describe::backups(&row, health, suspended))
     }
 
+    /// Whether a scheduled backup may be running. Only the root knows.
+    pub(super) fn expects_backup(&self) -> S3Result<bool> {
+        let row = self.node.backup_schedule().map_err(|error| error::read(&error))?;
+        Ok(self.node.group_id() != GroupId::ROOT || row.occupant(Task::Backup).is_some())
+    }
+
     /// Returns `None` if nothing changes.
     async fn new_schedule(&self, context: &RequestContext) -> S3Result<Option<ScheduleChange>> {
         let new: NewSchedule = document(context, ("backup schedule", SMALL_DOCUMENT_LEN_MAX))?;

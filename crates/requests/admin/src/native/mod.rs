@@ -301,7 +301,11 @@ impl S3Route for NativeRoutes {
             self.node.check_key_is_current(context.caller.name()).map_err(|unknown| error::write(&unknown))?;
         }
         if context.caller.is_scheduled_backup() {
-            return if route.serves_backup(&request.method) { Ok(()) } else { Err(s3_error!(AccessDenied)) };
+            // Its requests come through the loopback port or from another node, and never directly to the S3 port.
+            let is_allowed = route.serves_backup(&request.method)
+                && request.extensions.get::<Forwarded>().is_some()
+                && self.expects_backup()?;
+            return if is_allowed { Ok(()) } else { Err(s3_error!(AccessDenied)) };
         }
         match route.right().action(&request.method) {
             Some(action) => Box::pin(self.authorizer.authorize_on_cluster(&context, action)).await,

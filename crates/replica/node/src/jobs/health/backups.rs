@@ -8,7 +8,6 @@ use types::state::ReadError;
 
 use super::runbooks::{Problem, SCHEDULED_BACKUPS};
 use crate::group::handle::Group;
-use crate::host::clock;
 use crate::net::health::HealthState::Degraded;
 
 /// What is wrong with the tasks of the backup schedule. A quarantined copy runs none, so nothing is wrong there.
@@ -25,7 +24,7 @@ pub(crate) fn evaluate(group: &Group, row: &ScheduleRow) -> Result<BackupHealth,
         return Ok(BackupHealth::default());
     }
     let resumed_ms = group.state.read(|rows| query::takeover(rows))?.map_or(0, |takeover| takeover.at.unix_ms());
-    let now_ms = clock::now().wall_ns / 1_000_000;
+    let now_ms = group.host.cluster_clock.now().unix_ms();
     let troubles = schedule::troubles(row, resumed_ms, now_ms).into_iter();
     Ok(BackupHealth {
         overdue: Task::ALL.into_iter().filter(|task| schedule::is_overdue(row, *task, resumed_ms, now_ms)).collect(),

@@ -11,7 +11,9 @@ pub(super) fn backups(row: &ScheduleRow, health: BackupHealth, suspended: Option
         let (state, mut status) = (row.task(task), TaskStatus::default());
         let reported = Some(&row.reported_drill).filter(|_| task == Task::Drill);
         let states = || [state].into_iter().chain(reported);
-        status.last = newest(states().filter_map(|state| state.last.as_ref()));
+        // A drill that passes elsewhere does not hide the error of the scheduled one.
+        let sources = if state.failures > 0 { 1 } else { 2 };
+        status.last = newest(states().take(sources).filter_map(|state| state.last.as_ref()));
         status.last_success = newest(states().filter_map(|state| state.last_success.as_ref()));
         (status.failures, status.overdue) = (state.failures, health.overdue.contains(&task));
         // A restored copy has the record of the run that took its backup.
