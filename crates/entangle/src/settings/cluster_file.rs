@@ -170,7 +170,7 @@ impl ClusterFile {
             Tls::Off => {}
             Tls::PrivateCa => settings.push(PRIVATE_CA.to_owned()),
             Tls::Files { cert, key, ca } => {
-                settings.extend([cert.clone(), key.clone(), ca.clone().unwrap_or_default()])
+                settings.extend([cert.clone(), key.clone(), ca.clone().unwrap_or_default()]);
             }
         }
         let backup = self.backup.iter().flat_map(backup_section::entries);

@@ -56,7 +56,7 @@ pub enum CaError {
         /// The configured fingerprint.
         wanted: Fingerprint,
         /// The CA of the node's newest cluster key.
-        newest: Fingerprint,
+        newest: Box<Fingerprint>,
     },
     /// The CA's certificate cannot be stored.
     #[error("cannot write the CA's certificate to {path}: {source}; check the directory's owner and its free space")]
@@ -88,7 +88,9 @@ impl PrivateCa {
             }
             newest = Some(ca.fingerprint);
         }
-        Err(wanted.zip(newest).map_or(CaError::Key, |(wanted, newest)| CaError::Unknown { wanted, newest }))
+        Err(wanted
+            .zip(newest.map(Box::new))
+            .map_or(CaError::Key, |(wanted, newest)| CaError::Unknown { wanted, newest }))
     }
 
     /// The CA whose key follows from `secret`. The key is on P-256, because browsers refuse Ed25519 in certificates.
@@ -239,7 +241,7 @@ mod tests {
         assert_eq!(PrivateCa::select(&secrets, None).unwrap().fingerprint(), first);
         assert_eq!(PrivateCa::select(&secrets, Some(second)).unwrap().fingerprint(), second);
         let refused = PrivateCa::select(&secrets[..1], Some(second));
-        assert!(matches!(refused, Err(CaError::Unknown { wanted, newest }) if (wanted, newest) == (second, first)));
+        assert!(matches!(refused, Err(CaError::Unknown { wanted, newest }) if (wanted, *newest) == (second, first)));
     }
 
     #[test]

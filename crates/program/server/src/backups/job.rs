@@ -95,8 +95,8 @@ impl Job {
             Some(error) => tracing::warn!(error = error.as_str(), "the scheduled {name} has failed"),
             None => tracing::info!(backup = verdict.backup.as_deref(), "the scheduled {name} has succeeded"),
         }
-        // The drill is repeated until a verification has replaced the damaged files. One request is enough for that.
-        let wants_verification = task == Task::Drill && verdict.found_damage && row.drill.failures == 0;
+        // A verification replaces the damaged files. One that has failed keeps its back-off.
+        let wants_verification = task == Task::Drill && verdict.found_damage && row.verification.failures == 0;
         let ending = if verdict.is_interrupted || (verdict.error.is_some() && !self.requests.is_ready()) {
             ScheduleChange::Abandon(number)
         } else {
@@ -155,7 +155,8 @@ impl Job {
         let (access_key, secret, token) = self.requests.backup_credentials();
         let verifies_all = task == Task::Verification;
         // As with `backup --verify`, nothing is deleted while a backup may be damaged.
-        let keep = schedule.keep.filter(|_| verifies_all || row.verification.failures == 0);
+        let keep =
+            schedule.keep.filter(|_| row.drill.failures == 0 && (verifies_all || row.verification.failures == 0));
         let span_ms = kept(row).map(|(_, span_ms)| span_ms).filter(|span_ms| *span_ms > 0);
         let work = Work::Backup(BackupWork {
             address: listener.local_addr().map_err(unusable)?,
@@ -171,7 +172,7 @@ impl Job {
             error = self.requests.serve_local(listener) => return Err(unusable(error)),
         };
         if keep != schedule.keep {
-            verdict.warning.get_or_insert_with(|| "nothing is deleted until a verification succeeds".to_owned());
+            verdict.warning.get_or_insert_with(|| "nothing is deleted after a failed verification or drill".to_owned());
         }
         Ok(verdict)
     }
@@ -224,7 +225,8 @@ impl Job {
 fn kept(row: &ScheduleRow) -> Option<(u32, u64)> {
     let schedule = row.schedule.as_ref()?;
     let count = schedule.keep?;
-    Some((count, u64::from(count.saturating_sub(1)).saturating_mul(schedule.every_s).saturating_mul(1000)))
+    let half_intervals = if count > 1 { u64::from(count) * 2 - 1 } else { 0 };
+    Some((count, half_intervals.saturating_mul(schedule.every_s).saturating_mul(500)))
 }
 
 fn clip(mut text: String) -> String {

@@ -9,7 +9,7 @@ use types::backups::{Schedule, Task};
 pub(super) fn backups(row: &ScheduleRow, health: BackupHealth, suspended: Option<&str>) -> Backups {
     let status = |task: Task| {
         let (state, mut status) = (row.task(task), TaskStatus::default());
-        let reported = Some(&row.reported_drill).filter(|_| task == Task::Drill);
+        let reported = (task == Task::Drill).then_some(&row.reported_drill);
         let states = || [state].into_iter().chain(reported);
         // A drill that passes elsewhere does not hide the error of the scheduled one.
         let sources = if state.failures > 0 { 1 } else { 2 };
