@@ -50,7 +50,7 @@ class Deployment:
     def install_debian(self, name: str) -> None:
         host = self.network.install(name)
         host.run("sh", "-c", 'mkdir -p ~/.ssh && echo "$0" > ~/.ssh/authorized_keys', self.balancer.run("sh", "-c", "cat ~/.ssh/id_ed25519.pub"))
-        self.balancer.path("/root/.ssh/known_hosts").unlink(missing_ok=True)
+        self.balancer.run("sh", "-c", "rm -f ~/.ssh/known_hosts")
         self.shells[name] = Shell(host, "/root")
 
     def write_files(self, *changes: tuple[str, str]) -> None:

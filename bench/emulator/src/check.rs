@@ -4,10 +4,10 @@ use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, Context, Result};
+use anyhow::{Context, Result, bail};
 
 use crate::control::LinkView;
-use crate::{netns, Region};
+use crate::{Region, netns};
 
 const PORT: u16 = 7;
 /// The probes run at real-time priority, below the emulator's, so that they

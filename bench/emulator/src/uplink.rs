@@ -31,7 +31,7 @@ impl Uplink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::tests::{plain, MS};
+    use crate::link::tests::{MS, plain};
 
     /// A packet of 1,000 bytes takes a millisecond.
     const RATE_BPS: u64 = 8_000_000;
