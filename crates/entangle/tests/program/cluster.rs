@@ -265,7 +265,7 @@ fn a_token_is_for_one_node_one_cluster_and_its_time() {
     let dead = || vec!["127.0.0.1:1".to_owned()];
     let late = authority.issue_token(&grant(dead(), 0), &Clock::from_fn(|| 1_700_000_000)).unwrap().to_string();
     let ended = refused(&place, "fourth", &late);
-    assert!(ended.sentence().contains("days ago by the clock of this machine"), "{ended:?}");
+    assert!(ended.sentence().contains("years ago by the clock of this machine"), "{ended:?}");
     let ended = refused(&place, "fourth", &(token(&place) + "0"));
     assert_eq!(ended.code, 2, "{ended:?}");
     assert!(ended.sentence().contains("the join token is damaged"), "{ended:?}");

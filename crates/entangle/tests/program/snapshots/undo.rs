@@ -179,7 +179,7 @@ async fn snapshots_rollbacks_restores_and_forks_survive_a_crash() {
         "Once it is detached from its source, the bucket keeps 1 hour",
     );
     admin.says(0, "snapshot schedule s3://trial --every 1d --keep 2", "Once it is detached from its source");
-    admin.says(0, "snapshot list s3://trial", "1h, nothing is readable yet");
+    admin.says(0, "snapshot list s3://trial", "1 hour, nothing is readable yet");
     admin.json(0, "snapshot detach s3://trial");
     admin.says(0, "snapshot window s3://trial --keep 2h", "From now on, the bucket keeps 2 hours");
     assert_eq!(admin.contents("trial").await, ["a=forked", "docs/b=2", "docs/c=3"]);
