@@ -20,7 +20,7 @@ use crate::progress::{Phase, Report, Unit};
 pub struct Verified {
     /// The IDs of the backups that can be restored, oldest first.
     pub intact: Vec<String>,
-    /// The other backups, oldest first.
+    /// The backups that cannot, oldest first. One that only lacks what its member lacked is in neither list.
     pub damaged: Vec<DamagedBackup>,
     /// The KMS keys that each backup needs, if any. The caller tries them.
     #[serde(skip)]
@@ -128,16 +128,20 @@ impl Verifier<'_> {
         let (mut phase, mut verified) =
             (Phase::new(report, "verifying older backups", 0, Unit::Bytes), Verified::default());
         for (id, len) in self.repository.backups().await?.into_iter().rev() {
-            let mut needs = Needs::default();
+            let (mut needs, mut has_losses) = (Needs::default(), false);
             let damage = match self.repository.manifest(&id, len).await {
                 Ok(_) if !is_kept(&id) => continue,
-                Ok(manifest) => self.backup(&manifest, &mut needs, &mut phase).await,
+                Ok(manifest) => {
+                    has_losses = manifest.losses.is_some_and(|count| count > 0);
+                    self.backup(&manifest, &mut needs, &mut phase).await
+                }
                 Err(error) => Err(error),
             };
             verified.needs.extend((!needs.0.is_empty()).then(|| (id.clone(), needs)));
             let (only_bodies, reason) = match damage {
                 Ok(Damage { metadata: 0, chunks: 0 }) => {
-                    verified.intact.push(id);
+                    // No run can repair such a backup. As damage, it would fail every later verification.
+                    verified.intact.extend((!has_losses).then_some(id));
                     continue;
                 }
                 Ok(Damage { metadata: 0, chunks }) => {
@@ -167,7 +171,7 @@ impl Verifier<'_> {
         phase: &mut Phase<'_>,
     ) -> Result<Damage, RepositoryError> {
         manifest.snapshot.check(None)?;
-        let mut total = Damage { metadata: 0, chunks: manifest.losses.unwrap_or(0) };
+        let mut total = Damage::default();
         for index in Reference::parse_all(&manifest.indexes)? {
             if !self.indexes.contains_key(&index.digest) {
                 let found = self.index(index, phase).await?;

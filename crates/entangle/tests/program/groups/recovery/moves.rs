@@ -184,7 +184,9 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
     eventually(async || cluster.run("root-1", &words("group purge eu plain")).succeeded()).await;
     assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).code, "NoSuchKey");
 
-    done(&back_up(&cluster, "--keep 2"));
+    let report = done(&back_up(&cluster, "--keep 2 --verify"))["groups"][0]["report"].take();
+    assert_eq!(report["incomplete"].as_object().unwrap().len(), 1, "an incomplete backup is not damaged: {report}");
+    assert_eq!(report["verified"]["intact"].as_array().unwrap().len(), 2, "{report}");
     let restored = done(&cluster.place.run(&words("--json restore --list --from repository --key-file backup.key")));
     assert_eq!(restored["backups"].as_array().unwrap().len(), 3, "the backup without the keys does not count");
     let listed = cluster.json("root-1", &words("group list"));
