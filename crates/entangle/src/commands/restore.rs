@@ -14,7 +14,7 @@ use server::cluster::ClusterError;
 use types::GroupId;
 
 use super::backup::parts::Parts;
-use super::backup::{NAMED_MAX, describe, kit_for, open, open_group};
+use super::backup::{NAMED_MAX, describe, kit_for, open, open_group, other_history_warning};
 use super::folder::{self, blocking, show};
 use super::join::{read_token, refused};
 use super::kit::access;
@@ -112,6 +112,11 @@ async fn restore(
         Err(error @ RepositoryError::Store(_)) => return Err(failure(&error.into(), data, None).into()),
         Err(_) => repository.list().await?.0.pop(),
     };
+    if backup.is_none()
+        && let Ok(Some(warning)) = other_history_warning(&repository).await
+    {
+        console.remark(&format!("warning: {warning}"));
+    }
     let mut policy = None;
     if let Some(known) = &known {
         check_token(known, token.as_ref(), console)?;

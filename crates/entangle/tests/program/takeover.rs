@@ -145,6 +145,11 @@ async fn a_rescue_names_what_only_the_backup_has_and_that_backup_stays() {
     assert_eq!((&takeover["source"], &takeover["survivor"]), (&json!("survivor"), &json!(3)));
     assert!(takeover["last_entry_ms"].as_u64() < beyond["last_entry_ms"].as_u64(), "{takeover}");
     let newest = back_up(&place, &new, "--keep 1")["report"]["id"].take();
+    let merge = format!("bucket restore s3://photos --into photos --merge --from {REPOSITORY}");
+    let restore = format!("restore --from {REPOSITORY} --data again --name again --mesh {}", free_address());
+    for ended in [succeeds(&place, &new, &merge), place.run(&restore.split(' ').collect::<Vec<_>>())] {
+        assert!(ended.err.contains(&format!("--backup {}", backup.as_str().unwrap())), "{ended:?}");
+    }
     assert_eq!(listed(&place), [backup, newest]);
 }
 

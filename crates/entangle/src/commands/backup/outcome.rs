@@ -95,6 +95,12 @@ impl Outcome {
         })
     }
 
+    /// Names the newest backup that this cluster does not continue.
+    pub(super) fn other_history(&self) -> Option<String> {
+        let id = self.taken.not_continued.first()?;
+        Some(format!("other history: {id} may have writes that this cluster lacks, and no backup continues it"))
+    }
+
     /// What `--keep` has left although it is old enough to go.
     pub(super) fn undeleted(&self) -> Option<String> {
         match self.deleted.as_ref()? {

@@ -35,7 +35,7 @@ pub(in crate::commands) async fn take(
     let groups = remote.groups().await?;
     Box::pin(expect_mounted(args, &repository, &groups, work.base.as_deref(), console)).await?;
     wait_for_pruning(&repository).await?;
-    let mut warnings = if groups.len() > 1 { residency_warnings(args, remote).await } else { Vec::new() };
+    let residency = if groups.len() > 1 { residency_warnings(args, remote).await } else { Vec::new() };
     let extent = if args.verify { Extent::Everything } else { Extent::Additions(work.base.clone()) };
     let review = Review { extent: Some(extent), keep_since_ms: work.keep_since_ms };
     let run = Run { args, remote, repository, is_quarantined: false, service, console };
@@ -43,17 +43,19 @@ pub(in crate::commands) async fn take(
     let mut verdict =
         Verdict { backup: main.as_ref().ok().map(|main| main.taken.backup.id.clone()), ..Verdict::default() };
     let mut errors = Vec::from_iter(main.as_ref().ok().and_then(|main| rival(&main.taken.not_continued, work)));
+    let mut warnings = Vec::new();
     for (group, outcome) in groups.iter().zip([main].into_iter().chain(others)) {
         let place = if groups.len() > 1 { format!("in the group {}: ", group.name) } else { String::new() };
         let error = outcome.as_ref().map_or_else(|failure| Some(failure.sentence.clone()), Outcome::defect);
         errors.extend(error.map(|error| format!("{place}{error}")));
         if let Ok(outcome) = outcome {
             verdict.found_damage |= outcome.has_damage() || outcome.taken.archived;
-            warnings.extend(
-                outcome.undeleted().into_iter().chain(outcome.unchecked()).map(|warning| format!("{place}{warning}")),
-            );
+            let found = [outcome.other_history(), outcome.undeleted(), outcome.unchecked()];
+            warnings.extend(found.into_iter().flatten().map(|warning| format!("{place}{warning}")));
         }
     }
+    // These come last, because the catalog keeps only the beginning of a long text.
+    warnings.extend(residency);
     let joined = |texts: Vec<String>| (!texts.is_empty()).then(|| texts.join("; "));
     Ok(Verdict { error: joined(errors), warning: joined(warnings), ..verdict })
 }

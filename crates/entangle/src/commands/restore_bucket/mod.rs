@@ -11,7 +11,7 @@ use node::DataKeys;
 use recovery::repository::{BackupBucket, Repository};
 use serde_json::json;
 
-use super::backup::{REQUEST_TIMEOUT, open};
+use super::backup::{REQUEST_TIMEOUT, open, other_history_warning};
 use crate::cli::BucketRestoreArgs;
 use crate::console::{Console, Report, bytes, columns, count, counted};
 use crate::exit::{Exit, Failure};
@@ -46,6 +46,7 @@ pub(super) async fn run(
         let others = groups::add_all(&mut source, bucket, args, console).await?;
         (source, others)
     };
+    let other_history = if backup.is_none() { other_history_warning(&repository).await? } else { None };
     let listed = |versions| display.progress.borrow_mut().show("listing versions", versions, 0, false);
     let contents = Contents::of(&source, listed).await.map_err(failure)?;
     display.progress.borrow_mut().hide();
@@ -64,7 +65,8 @@ pub(super) async fn run(
     let data_keys = data_keys(&contents, args, environment)?;
     contents.check_kms_keys(&target, &destination, &data_keys).await.map_err(failure)?;
     destination.prepare(&target, &source).await.map_err(failure)?;
-    let warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
+    let mut warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
+    warnings.extend(other_history);
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
 
     let outcome = Box::pin(restore::run(&source, &target, &destination, &data_keys)).await.map_err(|error| {

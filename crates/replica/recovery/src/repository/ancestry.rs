@@ -31,6 +31,17 @@ impl Ancestors {
     }
 }
 
+/// The last backups of the histories that the newest backup does not continue, newest first.
+pub async fn other_histories(repository: &Repository) -> Result<Vec<String>, RepositoryError> {
+    // A backup from before 0.6.0 does not say which others it continues.
+    if repository.choose(None).await?.continues.is_none() {
+        return Ok(Vec::new());
+    }
+    let (backups, mut continued) = (repository.list().await?.0, Ancestors::default());
+    let last = backups.into_iter().rev().filter(|backup| !continued.visit(backup, true));
+    Ok(last.skip(1).map(|backup| backup.id).collect())
+}
+
 /// How a new backup relates to the last backup of each history.
 #[derive(Default)]
 pub(super) struct Relation {

@@ -39,7 +39,7 @@ use types::{ClusterId, GroupId};
 use crate::backup::BackupError;
 use crate::takeover::{NodeRefused, TakeoverError};
 
-pub use ancestry::Ancestors;
+pub use ancestry::{Ancestors, other_histories};
 pub use beyond::{Beyond, beyond_rescue};
 pub use blobs::Repository;
 pub use bucket::{BackupBucket, BucketSettings, Histories, History, Part};
