@@ -268,6 +268,33 @@ async fn a_quarantined_copy_leaves_the_repository_alone_until_it_is_released() {
 }
 
 #[tokio::test]
+async fn a_restored_schedule_deletes_nothing_beside_another_history_until_it_is_set_again() {
+    let place = with_key();
+    let source = place.serve(&[]);
+    succeeds(&place, &source, &setting(&place, "--keep 1"));
+    let first = backed_up(&source.client()).await.backup.last_success.unwrap().backup.unwrap();
+    succeeds(&place, &source, &setting(&place, "--keep 30"));
+    for _ in 0..2 {
+        succeeds(&place, &source, "backup schedule run --wait");
+    }
+    source.stop();
+    let mesh = free_address();
+    let restore =
+        format!("restore --from repository --key-file key --backup {first} --data copy --name copy --mesh {mesh}");
+    place.run(&restore.split(' ').collect::<Vec<_>>()).succeeded().unwrap();
+
+    let copy = place.serve(&["--data", "copy", "--mesh", &mesh]);
+    succeeds(&place, &copy, "cluster release");
+    let warning = backed_up(&copy.client_with(&place, "data-keys")).await.backup.last_success.unwrap().warning.unwrap();
+    assert!(warning.contains("other history") && warning.contains("backup schedule set"), "{warning}");
+    assert_eq!(manifests(&place).len(), 4);
+
+    succeeds(&place, &copy, &setting(&place, "--keep 1"));
+    succeeds(&place, &copy, "backup schedule run --wait");
+    assert_eq!(manifests(&place).len(), 2, "the newest backup stays, and the last of the source");
+}
+
+#[tokio::test]
 async fn a_drill_that_would_fill_the_disk_fails_and_degrades_the_cluster() {
     let place = with_key();
     let volume = rustix::fs::statvfs(place.path("")).unwrap();

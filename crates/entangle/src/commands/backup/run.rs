@@ -43,6 +43,8 @@ pub(super) struct Review {
     pub(super) extent: Option<Extent>,
     /// Backups from this time on stay, even beyond `--keep`.
     pub(super) keep_since_ms: Option<u64>,
+    /// `--keep` is that of a restored schedule, which another history may have raised.
+    pub(super) is_keep_inherited: bool,
 }
 
 pub(super) struct Run<'a> {
@@ -60,7 +62,8 @@ pub(super) struct Run<'a> {
 impl<'a> Run<'a> {
     /// The first of `groups` is the *main* one, which goes to `--to`: the root, or the one that `--group` names.
     pub(super) async fn execute(&self, groups: Vec<GroupName>) -> Result<Report, Failure> {
-        let review = Review { extent: self.args.verify.then_some(Extent::Kept), keep_since_ms: None };
+        let extent = self.args.verify.then_some(Extent::Kept);
+        let review = Review { extent, keep_since_ms: None, is_keep_inherited: false };
         let Performed { groups, main, others } = Box::pin(self.perform(groups, review)).await?;
         let main = main.and_then(|main| main.report(self.console));
         if others.is_empty() {
@@ -79,6 +82,7 @@ impl<'a> Run<'a> {
                 refuse_live_repository(&url, &repository).await?;
             }
         }
+        let is_keep_inherited = review.is_keep_inherited;
         let work = Box::pin(async {
             let Performed { groups, main, mut others } = self.take_all(groups).await?;
             let main = async { self.review(main?, &mut others, review).await }.await;
@@ -88,7 +92,7 @@ impl<'a> Run<'a> {
         let taken = repository::without_pruning(&self.repository, work).await;
         let (groups, main, mut others) = taken.map_err(|error| Failure::from(&error))??;
         let main = match main {
-            Ok((main, retention)) => Ok(self.conclude(main, retention, &mut others).await),
+            Ok((main, retention)) => Ok(self.conclude(main, (retention, is_keep_inherited), &mut others).await),
             Err(failure) => Err(failure),
         };
         Ok(Performed { groups, main, others })
@@ -159,7 +163,7 @@ impl<'a> Run<'a> {
         &self,
         mut main: Outcome,
         others: &mut [Result<Outcome, Failure>],
-        Review { extent, keep_since_ms }: Review,
+        Review { extent, keep_since_ms, .. }: Review,
     ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
         if extent.is_none() && self.args.keep.is_none() {
             return Ok((main, None));
@@ -203,7 +207,7 @@ impl<'a> Run<'a> {
     async fn conclude(
         &self,
         mut main: Outcome,
-        retention: Option<Retention<'_>>,
+        (retention, is_keep_inherited): (Option<Retention<'_>>, bool),
         others: &mut [Result<Outcome, Failure>],
     ) -> Outcome {
         let has_bodies = |outcome: &Outcome| outcome.taken.missing.is_empty() && !outcome.taken.archived;
@@ -222,6 +226,8 @@ impl<'a> Run<'a> {
             Some("the new backup is incomplete")
         } else if main.has_damage() || others.iter().any(|other| other.has_damage()) {
             Some("a backup is damaged")
+        } else if is_keep_inherited && !main.taken.not_continued.is_empty() {
+            Some("the restored schedule may be outdated; check its `keep`, and run `entangle backup schedule set`")
         } else {
             // An older backup may have the same objects under a key that works.
             main.unreadable.contains_key(&main.taken.backup.id).then_some("the new backup needs an unusable KMS key")

@@ -37,7 +37,8 @@ pub(in crate::commands) async fn take(
     wait_for_pruning(&repository).await?;
     let residency = if groups.len() > 1 { residency_warnings(args, remote).await } else { Vec::new() };
     let extent = if args.verify { Extent::Everything } else { Extent::Additions(work.base.clone()) };
-    let review = Review { extent: Some(extent), keep_since_ms: work.keep_since_ms };
+    let review =
+        Review { extent: Some(extent), keep_since_ms: work.keep_since_ms, is_keep_inherited: work.is_keep_inherited };
     let run = Run { args, remote, repository, is_quarantined: false, service, console };
     let Performed { groups, main, others } = Box::pin(run.perform(groups, review)).await?;
     let mut verdict =

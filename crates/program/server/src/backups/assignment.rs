@@ -79,6 +79,8 @@ pub struct BackupWork {
     pub keep: Option<u32>,
     /// No backup from this time on is deleted, in Unix milliseconds.
     pub keep_since_ms: Option<u64>,
+    /// Whether `keep` has come with a restore or a rescue, and has not been set since.
+    pub is_keep_inherited: bool,
     /// A backup of another history from this time on shows that a second cluster writes to the repository.
     pub rivals_since_ms: Option<u64>,
     /// Whether all kept backups are read back, and not only what the new one adds.

@@ -163,6 +163,7 @@ impl Job {
             credentials: (access_key, secret.expose().to_owned(), token),
             keep,
             keep_since_ms: span_ms.map(|span_ms| self.node.now().unix_ms().saturating_sub(span_ms)),
+            is_keep_inherited: self.node.is_schedule_inherited(row).map_err(|error| error.to_string())?,
             rivals_since_ms: self.rivals_since_ms(row, schedule).map_err(|error| error.to_string())?,
             verifies_all,
             base,

@@ -41,6 +41,11 @@ impl Node {
         self.group().state.read(|rows| schedule::read(rows))
     }
 
+    /// Whether the schedule has not been set since the last restore or rescue. Its source may have changed it later.
+    pub fn is_schedule_inherited(&self, row: &ScheduleRow) -> Result<bool, ReadError> {
+        Ok(self.takeover()?.is_some_and(|takeover| takeover.at.unix_ms() > row.changed_ms))
+    }
+
     /// Which of the schedule's tasks have failed or are overdue.
     pub fn backup_health(&self, row: &ScheduleRow) -> Result<BackupHealth, ReadError> {
         backups::evaluate(self.group(), row)

@@ -68,7 +68,9 @@ impl NativeRoutes {
         let has_same_access = old == Some(&schedule.repositories)
             && sealed_key == row.sealed_key
             && sealed_credentials == row.sealed_credentials;
-        if has_same_access && row.schedule.as_ref() == Some(&schedule) {
+        // Setting an inherited schedule again confirms its `keep`.
+        let confirms = node.is_schedule_inherited(&row).map_err(|error| error::read(&error))? && !node.is_quarantined();
+        if has_same_access && row.schedule.as_ref() == Some(&schedule) && !confirms {
             return Ok(None);
         }
         self.expect_released()?;

@@ -113,13 +113,10 @@ fn update(row: &mut ScheduleRow, change: &ScheduleChange, at: Timestamp) -> Resu
 fn set(row: &mut ScheduleRow, schedule: &Schedule, (key, credentials): (&Bytes, &Bytes), at: Timestamp) {
     let old = row.schedule.replace(schedule.clone());
     let is_same_repository = |old: &Schedule| old.repositories == schedule.repositories && row.sealed_key == *key;
-    let Some(old) = old.filter(is_same_repository) else {
+    if !old.as_ref().is_some_and(is_same_repository) {
         (row.sealed_key, row.sealed_credentials) = (key.clone(), credentials.clone());
         (row.access_version, row.changed_ms, row.since_ms) = (at.0, at.unix_ms(), at.unix_ms());
         return reset(row);
-    };
-    if old == *schedule && row.sealed_credentials == *credentials {
-        return;
     }
     if row.sealed_credentials != *credentials {
         (row.sealed_credentials, row.access_version) = (credentials.clone(), at.0);
