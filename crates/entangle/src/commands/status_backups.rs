@@ -76,6 +76,10 @@ fn describe(backups: &Backups, file: Option<&ClusterFile>) -> BackupStatus {
         let run = task.last.as_ref()?;
         Some(format!("the last {}: {}", run.task, run.warning.as_ref()?))
     });
-    let warnings = suspended.chain(undone).chain(kit.warning()).map(|warning| escaped(&warning)).collect();
+    // Health covers only the scheduled drills.
+    let by_hand = backups.drill.last.as_ref().filter(|run| run.member.is_none()).and_then(|run| run.error.as_ref());
+    let failed = by_hand.map(|error| format!("the last drill has failed: {error}; repeat it after the verification"));
+    let warnings = suspended.chain(failed).chain(undone).chain(kit.warning());
+    let warnings = warnings.map(|warning| escaped(&warning)).collect();
     BackupStatus { row: Some(row), warnings, kit: Some(kit.json()) }
 }

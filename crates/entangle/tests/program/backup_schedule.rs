@@ -201,6 +201,26 @@ async fn a_drill_that_finds_damage_starts_a_verification() {
 }
 
 #[tokio::test]
+async fn a_reported_drill_that_has_failed_starts_a_verification() {
+    let place = with_key();
+    let node = place.serve(&[]);
+    let admin = node.client();
+    admin.create_bucket("photos").await.unwrap();
+    admin.put_object("photos", "cat", vec![7; 300_000]).await.unwrap();
+    succeeds(&place, &node, &setting(&place, ""));
+    backed_up(&admin).await;
+    let blobs = files(&place.path("repository/blobs"));
+    flip(blobs.iter().max_by_key(|path| path.metadata().unwrap().len()).unwrap(), 1000);
+    let drill = "drill --from repository --key-file key --report";
+    assert_eq!(run(&place, &node, drill).code, 3);
+    awaited(&admin, |backups| backups.verification.last_success.is_some()).await;
+    let is_shown = || succeeds(&place, &node, "status").out.contains("the last drill has failed");
+    assert!(is_shown());
+    succeeds(&place, &node, drill);
+    assert!(!is_shown());
+}
+
+#[tokio::test]
 async fn another_member_takes_over_the_backup_of_one_that_dies() {
     let place = with_key();
     let first = founded(&place);

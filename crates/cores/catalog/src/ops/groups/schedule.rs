@@ -97,6 +97,9 @@ fn update(row: &mut ScheduleRow, change: &ScheduleChange, at: Timestamp) -> Resu
             }
         }
         ScheduleChange::ReportDrill { duration_ms, result } => {
+            // New backups would reuse the damaged files, and displace the intact backups.
+            row.verification.is_requested |=
+                result.error.is_some() && row.schedule.is_some() && row.verification.failures == 0;
             let (began_ms, ended_ms, result) = (now_ms.saturating_sub(*duration_ms), Some(now_ms), result.clone());
             let run = RunRecord { number, task: Task::Drill, member: None, began_ms, ended_ms, result };
             remember(row, run.clone());
@@ -241,6 +244,17 @@ mod tests {
         let number = begin(&mut row, Task::Verification);
         finish(&mut row, number, None);
         assert_eq!((row.backup.failures, row.backup.last_success.unwrap().number), (0, number));
+    }
+
+    #[test]
+    fn a_drill_that_has_failed_elsewhere_asks_for_a_verification() {
+        for (mut row, error, is_requested) in
+            [(scheduled(), Some("damage"), true), (scheduled(), None, false), (ScheduleRow::default(), Some(""), false)]
+        {
+            let result = RunResult { error: error.map(str::to_owned), ..RunResult::default() };
+            change(&mut row, &ScheduleChange::ReportDrill { duration_ms: 1, result }).unwrap();
+            assert_eq!(row.verification.is_requested, is_requested, "{error:?}");
+        }
     }
 
     #[test]
