@@ -18,6 +18,7 @@ use crate::console::Console;
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::backup_section::entries;
+use crate::when;
 
 /// In the keys directory.
 const AGREED_FILE: &str = "up-schedule.json";
@@ -153,9 +154,9 @@ async fn set(
         return Err(Failure::failed(conflict(wanted, present.as_ref(), request.may_change)));
     }
     if plan != Plan::Keep || (request.may_change && (secrets.file.is_some() || secrets.key.is_some())) {
-        let question = present.as_ref().and_then(|present| deletion(wanted, present));
+        let question = deletion(wanted, present.as_ref(), secrets.key.is_some() || request.replaces);
         if question.is_some_and(|question| !request.is_confirmed && console.can_ask() && !console.confirm(&question)) {
-            return Err(Failure::failed("the change was declined; correct backup.keep"));
+            return Err(Failure::failed("the change was declined; correct backup.keep or backup.every"));
         }
         let is_same_repository =
             |other: &Schedule| other.to == wanted.to && other.store_endpoint == wanted.store_endpoint;
@@ -219,10 +220,20 @@ fn differences(file: &Schedule, cluster: &Schedule) -> impl Iterator<Item = (&'s
     differing.map(move |((key, own), (_, theirs))| (key, shown(own), shown(theirs)))
 }
 
-/// The question before a change that deletes backups.
-fn deletion(file: &Schedule, cluster: &Schedule) -> Option<String> {
-    let keep = file.keep.filter(|keep| cluster.keep.is_none_or(|kept| *keep < kept))?;
-    Some(format!("The next backup will delete all but the newest {keep} backups in {}. Change the schedule?", file.to))
+/// The question before a change that deletes backups. A first schedule finds some only if it `continues` a repository.
+fn deletion(file: &Schedule, cluster: Option<&Schedule>, continues: bool) -> Option<String> {
+    let keep = file.keep?;
+    let span_s = u64::from(keep) * file.every_s;
+    let deletes_more = match cluster {
+        Some(cluster) if cluster.to == file.to => {
+            cluster.keep.is_none_or(|kept| keep < kept || span_s < u64::from(kept) * cluster.every_s)
+        }
+        Some(_) => true,
+        None => continues,
+    };
+    let (to, span) = (&file.to, when::period(span_s));
+    let effect = format!("{to} will keep only the newest {keep} backups, which cover {span}");
+    deletes_more.then(|| format!("{effect}. Older ones are deleted, also those that it has now. Set this schedule?"))
 }
 
 fn with_advice(sentence: String, schedule: &Schedule, credentials: Option<&str>) -> String {
@@ -260,9 +271,20 @@ mod tests {
 
     #[test]
     fn keeping_fewer_backups_is_a_question() {
-        let asks = |file, cluster| deletion(&keeping(file), &keeping(cluster)).is_some();
+        let asks = |file, cluster| deletion(&keeping(file), Some(&keeping(cluster)), false).is_some();
         assert!(asks(Some(3), Some(30)) && asks(Some(3), None));
         assert!(!asks(Some(30), Some(30)) && !asks(Some(31), Some(30)) && !asks(None, Some(3)));
+    }
+
+    #[test]
+    fn a_shorter_history_or_an_adopted_repository_is_a_question() {
+        let daily = keeping(Some(30));
+        let hourly = |keep| Schedule { every_s: 3600, ..keeping(Some(keep)) };
+        assert!(deletion(&hourly(30), Some(&daily), false).is_some());
+        assert!(deletion(&hourly(720), Some(&daily), false).is_none());
+        assert!(deletion(&daily, None, true).is_some() && deletion(&daily, None, false).is_none());
+        let elsewhere = Schedule { to: "s3://other".to_owned(), ..daily.clone() };
+        assert!(deletion(&elsewhere, Some(&daily), false).is_some());
     }
 
     #[test]
