@@ -142,7 +142,14 @@ impl ClusterFile {
         check_members(&members).map_err(invalid)?;
         let endpoint = endpoint.as_ref().map(parse_endpoint).transpose().map_err(invalid)?;
         let backup = backup.map(|table| backup_section::parse(table, &members)).transpose().map_err(invalid)?;
-        Ok(Self { path: path.to_owned(), endpoint, members, backup, tls: Tls::parse(tls).map_err(invalid)?, shared })
+        let tls = Tls::parse(tls).map_err(invalid)?;
+        let file = Self { path: path.to_owned(), endpoint, members, backup, tls, shared };
+        let store = file.backup.as_ref().and_then(|backup| backup.store_endpoint.as_ref()?.parse::<Endpoint>().ok());
+        if store.is_some_and(|store| file.serves(&store)) {
+            let reason = "backup.store_endpoint is this cluster, so its backups would be lost with it";
+            return Err(invalid(format!("{reason}; name another store")));
+        }
+        Ok(file)
     }
 
     pub(crate) fn member(&self, name: &str) -> Option<&Member> {
@@ -241,6 +248,16 @@ impl ClusterFile {
         let host = self.endpoint.as_ref()?.host();
         let is_below = |member: &Member| host_of(&member.address).to_ascii_lowercase().ends_with(&format!(".{host}"));
         (is_host_name(host) && !host.contains('_') && !self.members.iter().any(is_below)).then_some(host)
+    }
+
+    /// Whether a URL is the cluster's endpoint, or the S3 port of a member.
+    fn serves(&self, url: &Endpoint) -> bool {
+        let is_at = |host: &str, port: u16| host.eq_ignore_ascii_case(url.host()) && port == url.port();
+        let is_member = |member: &Member| {
+            let listen = self.layer(Some(member)).get("s3.listen").and_then(|text| text.parse::<SocketAddr>().ok());
+            listen.is_some_and(|listen| is_at(host_of(&member.address), listen.port()))
+        };
+        self.endpoint.as_ref().is_some_and(|own| is_at(own.host(), own.port())) || self.members.iter().any(is_member)
     }
 
     fn resolve(&self, path: &str) -> PathBuf {
@@ -481,6 +498,20 @@ mod tests {
         let (region, port) = (digest("paris", "madrid"), digest(":443", ":444"));
         assert!(region.members != original.members && region.settings == original.settings);
         assert!(port.members == original.members && port.settings != original.settings);
+    }
+
+    #[test]
+    fn a_cluster_is_not_its_own_repository() {
+        for (url, is_own) in [
+            ("https://s3.example.org", true),
+            ("https://west.example.org:9000", true),
+            ("https://10.0.0.2", true),
+            ("https://10.0.0.2:9000", false),
+            ("https://store.example.org", false),
+        ] {
+            let backup = format!("[backup]\nto = \"s3://a/b\"\nevery = \"1d\"\nstore_endpoint = {url:?}\n[members]");
+            assert_eq!(read(&FILE.replace("[members]", &backup)).is_err(), is_own, "{url}");
+        }
     }
 
     #[test]
