@@ -218,7 +218,10 @@ fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
     let doctor = ["doctor", "--skip", "health,addresses,regions,clocks,space,keys,leases"];
     blocking(|| hosts.on("node-2", &doctor).succeeded());
 
-    hosts.edit("keep = 30", "keep = 60");
+    hosts.edit("keep = 30", "kepe = 30");
+    let mistyped = hosts.on("node-2", &doctor);
+    assert!(mistyped.code == 2 && mistyped.err.contains("backup.kepe"), "{mistyped:?}");
+    hosts.edit("kepe = 30", "keep = 60");
     let changed = hosts.run(&["up", "--foreground", "--name", "node-1"]).succeeded().unwrap();
     assert!(changed.out.contains("keep from 30 to 60"), "{changed:?}");
     let outdated = |ended: &Ended| ended.out.contains("entangle kit write");

@@ -14,6 +14,7 @@ use crate::console::{Console, Report};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
+use crate::settings::host::HostSettings;
 
 pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let chosen: Vec<Check> =
@@ -21,6 +22,8 @@ pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Envir
     if chosen.is_empty() {
         return Err(Failure::usage("--skip names every check; leave one out").into());
     }
+    // The checks would skip an invalid file, with which this host's node cannot start again.
+    HostSettings::find(environment)?;
     let remote = Remote::open_for(&args.remote, environment, gather::TIMEOUT)?;
     let file = status_backups::own_file(&remote, environment);
     let kit_on_host = file.as_ref().and_then(|_| status_backups::kit_on_host(environment));
