@@ -184,6 +184,15 @@ async fn a_run_does_not_delete_what_the_schedule_has_been_changed_to_keep() {
 }
 
 #[tokio::test]
+async fn writing_a_kit_does_not_replace_the_only_backup() {
+    let place = with_key();
+    let node = place.serve(&[]);
+    succeeds(&place, &node, &setting(&place, "--keep 1"));
+    backed_up(&node.client()).await;
+    assert!(succeeds(&place, &node, "kit write kit").err.contains("it would delete the only backup"));
+}
+
+#[tokio::test]
 async fn a_drill_that_finds_damage_starts_a_verification() {
     let place = with_key();
     let node = place.serve(&[]);

@@ -44,10 +44,19 @@ async fn run_write(args: &KitWriteArgs, console: Console, environment: &Environm
         Report::done(written.json(), written.text())
     };
     // An earlier backup would bring back the earlier credentials, and the record of the earlier kit.
-    if let Err(failure) = remote.request(|api| api.run_backup_task(Task::Backup)).await {
+    if let Err(failure) = Box::pin(start_backup(&remote)).await {
         console.remark(&format!("no backup was started, so a restore would not know this kit yet: {failure}"));
     }
     Ok(report)
+}
+
+/// A kit is often written in order to restore something, so it must not cost the only backup.
+async fn start_backup(remote: &Remote) -> Result<(), Failure> {
+    let schedule = remote.request(|api| api.backup_schedule()).await?.into_inner().schedule;
+    if schedule.is_some_and(|schedule| schedule.keep == Some(1)) {
+        return Err(Failure::failed("it would delete the only backup; `entangle backup schedule run` starts one"));
+    }
+    remote.request(|api| api.run_backup_task(Task::Backup)).await.map(drop)
 }
 
 /// Reads only manifests. A drill reads the data.
