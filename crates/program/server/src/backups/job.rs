@@ -86,8 +86,8 @@ impl Job {
         tracing::info!("the scheduled {name} begins");
         let verdict = tokio::select! {
             verdict = Box::pin(self.work(row, task)) => verdict.unwrap_or_else(Verdict::failed),
-            () = self.lost(number, kept(row).filter(|_| task != Task::Drill)) => {
-                tracing::warn!("the scheduled {name} is stopped, because the schedule has changed or another member has taken over");
+            () = self.lost(number, task, kept(row, task)) => {
+                tracing::warn!("the scheduled {name} is stopped, because it may no longer delete backups, or another member has taken over");
                 return Ok(());
             }
         };
@@ -118,10 +118,10 @@ impl Job {
         }
     }
 
-    /// Returns when the run no longer belongs to this member, or would delete more than the schedule now allows.
-    async fn lost(&self, number: u64, kept_by_run: Option<(u32, u64)>) {
+    /// Returns when the run no longer belongs to this member, or would delete more than is now allowed.
+    async fn lost(&self, number: u64, task: Task, kept_by_run: Option<(u32, u64)>) {
         let is_outdated = |row: &ScheduleRow| {
-            kept_by_run.is_some_and(|(count, span_ms)| kept(row).is_none_or(|now| now.0 > count || now.1 > span_ms))
+            kept_by_run.is_some_and(|(count, span_ms)| kept(row, task).is_none_or(|now| now.0 > count || now.1 > span_ms))
         };
         let has_ended =
             || self.node.backup_schedule().is_ok_and(|row| row.running(number).is_none() || is_outdated(&row));
@@ -154,10 +154,8 @@ impl Job {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(unusable)?;
         let (access_key, secret, token) = self.requests.backup_credentials();
         let verifies_all = task == Task::Verification;
-        // As with `backup --verify`, nothing is deleted while a backup may be damaged.
-        let keep =
-            schedule.keep.filter(|_| row.drill.failures == 0 && (verifies_all || row.verification.failures == 0));
-        let span_ms = kept(row).map(|(_, span_ms)| span_ms).filter(|span_ms| *span_ms > 0);
+        let (keep, span_ms) = kept(row, task).unzip();
+        let span_ms = span_ms.filter(|span_ms| *span_ms > 0);
         let work = Work::Backup(BackupWork {
             address: listener.local_addr().map_err(unusable)?,
             credentials: (access_key, secret.expose().to_owned(), token),
@@ -222,9 +220,11 @@ impl Job {
 }
 
 /// The number of backups that stay, and the age in milliseconds up to which all stay. Without the age, the retries of one bad
-/// hour would displace the backups of a week.
-fn kept(row: &ScheduleRow) -> Option<(u32, u64)> {
-    let schedule = row.schedule.as_ref()?;
+/// hour would displace the backups of a week. `None` if the task deletes nothing.
+fn kept(row: &ScheduleRow, task: Task) -> Option<(u32, u64)> {
+    // As with `backup --verify`, nothing is deleted while a backup may be damaged.
+    let may_be_damaged = row.drill.failures > 0 || (task == Task::Backup && row.verification.failures > 0);
+    let schedule = row.schedule.as_ref().filter(|_| task != Task::Drill && !may_be_damaged)?;
     let count = schedule.keep?;
     let half_intervals = if count > 1 { u64::from(count) * 2 - 1 } else { 0 };
     Some((count, half_intervals.saturating_mul(schedule.every_s).saturating_mul(500)))
@@ -233,4 +233,24 @@ fn kept(row: &ScheduleRow) -> Option<(u32, u64)> {
 fn clip(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(NOTE_LEN_MAX));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_deletes_nothing_while_a_backup_may_be_damaged() {
+        let schedule = Some(Schedule { every_s: 60, keep: Some(3), ..Schedule::default() });
+        let mut row = ScheduleRow { schedule, ..ScheduleRow::default() };
+        let deleting = |row: &ScheduleRow| {
+            [Task::Backup, Task::Verification, Task::Drill].map(|task| kept(row, task).is_some())
+        };
+        assert_eq!(kept(&row, Task::Backup), Some((3, 150_000)));
+        assert_eq!(deleting(&row), [true, true, false]);
+        row.verification.failures = 1;
+        assert_eq!(deleting(&row), [false, true, false]);
+        (row.verification.failures, row.drill.failures) = (0, 1);
+        assert_eq!(deleting(&row), [false; 3]);
+    }
 }
