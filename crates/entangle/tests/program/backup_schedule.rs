@@ -184,6 +184,20 @@ async fn a_run_does_not_delete_what_the_schedule_has_been_changed_to_keep() {
 }
 
 #[tokio::test]
+async fn a_backup_into_a_bucket_of_the_same_cluster_fails() {
+    let place = with_key();
+    let node = place.serve(&[]);
+    let admin = node.client();
+    admin.create_bucket("backups").await.unwrap();
+    let store = format!("--store-endpoint {} --store-credentials data-keys/credentials", node.endpoint());
+    succeeds(&place, &node, &format!("backup schedule set --to s3://backups/main/ --every 1d {store}"));
+    let failed = awaited(&admin, |backups| backups.backup.last.is_some()).await.backup;
+    assert!(failed.last_success.is_none());
+    assert!(failed.last.unwrap().error.unwrap().contains("a bucket of this cluster"));
+    reaches(&admin, HealthState::Degraded).await;
+}
+
+#[tokio::test]
 async fn writing_a_kit_does_not_replace_the_only_backup() {
     let place = with_key();
     let node = place.serve(&[]);

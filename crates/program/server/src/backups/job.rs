@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use catalog::query;
 use catalog::rows::ScheduleRow;
 use frontend::ForwardedRequests;
 use node::clock::poll_pause;
@@ -170,10 +171,26 @@ impl Job {
             verdict = (self.worker.0)(Assignment { target, work }) => verdict,
             error = self.requests.serve_local(listener) => return Err(unusable(error)),
         };
+        if let Some(id) = &verdict.backup
+            && Box::pin(self.stores_manifest(&schedule.repositories.root, id)).await
+        {
+            let error = "the repository is a bucket of this cluster, and would be lost with it; name another store";
+            verdict.error = Some(error.to_owned());
+        }
         if keep != schedule.keep {
             verdict.warning.get_or_insert_with(|| "nothing is deleted after a failed verification or drill".to_owned());
         }
         Ok(verdict)
+    }
+
+    /// Whether this group is known to hold the manifest that it has just written. The store's address cannot tell that,
+    /// because any name or proxy may lead here.
+    async fn stores_manifest(&self, url: &str, id: &str) -> bool {
+        let Some(path) = url.strip_prefix("s3://") else { return false };
+        let path = format!("{}/backups/{id}", path.trim_end_matches('/'));
+        let Some((bucket, key)) = path.split_once('/') else { return false };
+        self.node.catch_up(bucket, key).await.is_ok()
+            && query::object(&self.node.read(), bucket, key, None).is_ok_and(|manifest| manifest.is_some())
     }
 
     /// The first backup after a restore or a rescue expects to find later ones of its source. A rival counts as stopped once it
