@@ -224,6 +224,8 @@ fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
     hosts.edit("kepe = 30", "keep = 60");
     let changed = hosts.run(&["up", "--foreground", "--name", "node-1"]).succeeded().unwrap();
     assert!(changed.out.contains("keep from 30 to 60"), "{changed:?}");
+    let confirmed = hosts.run(&["up", "--foreground", "--name", "node-1", "--replace-schedule"]).succeeded().unwrap();
+    assert!(confirmed.out.contains("The schedule of backups is confirmed"), "{confirmed:?}");
     let outdated = |ended: &Ended| ended.out.contains("entangle kit write");
     blocking(|| hosts.on("node-2", &["status"]).provided(outdated));
     hosts.edit("keep = 60", "keep = 30");

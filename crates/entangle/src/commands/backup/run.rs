@@ -227,7 +227,10 @@ impl<'a> Run<'a> {
         } else if main.has_damage() || others.iter().any(|other| other.has_damage()) {
             Some("a backup is damaged")
         } else if is_keep_inherited && !main.taken.not_continued.is_empty() {
-            Some("the restored schedule may be outdated; check its `keep`, and run `entangle backup schedule set`")
+            Some(
+                "the restored schedule may be outdated; check its `keep`, and run `entangle up --replace-schedule` or \
+                 `entangle backup schedule set`",
+            )
         } else {
             // An older backup may have the same objects under a key that works.
             main.unreadable.contains_key(&main.taken.backup.id).then_some("the new backup needs an unusable KMS key")

@@ -153,7 +153,8 @@ async fn set(
     if plan != Plan::Keep && !(request.may_change && (plan == Plan::Set || request.replaces)) {
         return Err(Failure::failed(conflict(wanted, present.as_ref(), request.may_change)));
     }
-    if plan != Plan::Keep || (request.may_change && (secrets.file.is_some() || secrets.key.is_some())) {
+    let has_secrets = secrets.file.is_some() || secrets.key.is_some();
+    if plan != Plan::Keep || (request.may_change && (has_secrets || request.replaces)) {
         let question = deletion(wanted, present.as_ref(), secrets.key.is_some() || request.replaces);
         if question.is_some_and(|question| !request.is_confirmed && console.can_ask() && !console.confirm(&question)) {
             return Err(Failure::failed("the change was declined; correct backup.keep or backup.every"));
@@ -172,7 +173,10 @@ async fn set(
         *backups = stored.into_inner();
         outcome.change = Some(match &present {
             None => "The backups are scheduled, and the first one starts now.".to_owned(),
-            Some(_) if plan == Plan::Keep => "The cluster has stored the given secrets for its backups.".to_owned(),
+            Some(_) if plan == Plan::Keep && has_secrets => {
+                "The cluster has stored the given secrets for its backups.".to_owned()
+            }
+            Some(_) if plan == Plan::Keep => "The schedule of backups is confirmed.".to_owned(),
             Some(present) => {
                 let changes = differences(wanted, present).map(|(key, new, old)| format!("{key} from {old} to {new}"));
                 format!("The schedule of backups has changed: {}.", changes.collect::<Vec<_>>().join(", "))
