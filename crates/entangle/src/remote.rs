@@ -237,10 +237,10 @@ impl Remote {
             Error::TimedOut { .. } => {
                 Failure::new(Exit::Unavailable, format!("{error}; try again, or see the node's log"))
             }
-            Error::Http { .. } => Failure::new(
-                Exit::Unavailable,
-                format!("{error}; try again, and check that {endpoint} is the S3 port and whether it speaks HTTPS"),
-            ),
+            Error::Http { .. } => {
+                let advice = format!("try again, and check that {endpoint} is the S3 port and whether it speaks HTTPS");
+                Failure::new(Exit::Unavailable, format!("{error}; {advice}{}", self.connection.host_note()))
+            }
             Error::Refused(refused) => self.refusal(refused),
             _ => Failure::failed(format!("{error}; check that {endpoint} is the S3 port of an Entangle node")),
         }

@@ -31,6 +31,8 @@ use crate::when;
 const DEFAULT_MESH: &str = "127.0.0.1:9700";
 const REPEAT_REVOCATIONS: &str = "Access keys, roles and bucket settings are those of the backup. Repeat later revocations \
     and changes before clients connect.";
+const RECOVERS_ROWS: &str = "The root takes newer access keys, roles and buckets from the running groups. Its own buckets, \
+    the locations and the backup schedule are those of the backup, so repeat later changes to them.";
 
 /// The node that a restore creates.
 struct NewNode {
@@ -48,6 +50,8 @@ struct Finished {
     wanted: Restore,
     /// The repository that was read.
     url: PathBuf,
+    /// Whether the node has joined running groups.
+    has_joined: bool,
 }
 
 pub(super) async fn run(
@@ -159,7 +163,7 @@ async fn restore(
     }
     let remark = part_remark(&restored, known.as_ref().filter(|_| wanted.backup.is_none()));
     remark.iter().for_each(|remark| console.remark(remark));
-    Ok(Finished { restored, wanted, url })
+    Ok(Finished { restored, wanted, url, has_joined: args.join.is_some() })
 }
 
 /// The URL and the repository to read, and the backup in it. With `--group`, the root's backups say where those are.
@@ -319,7 +323,7 @@ fn restored_text(finished: &Finished, console: Console) -> String {
     let mut text = summary_text(finished, console);
     text.push_str(&format!("\n  entangle serve {}\n{}", finished.directory_flags(), finished.fetch_text()));
     if finished.restored.group == GroupId::ROOT.0 {
-        text.push_str(&format!("\n{REPEAT_REVOCATIONS}\n"));
+        text.push_str(&format!("\n{}\n", if finished.has_joined { RECOVERS_ROWS } else { REPEAT_REVOCATIONS }));
     }
     if finished.restored.quarantined {
         text.push_str(&format!("\n{QUARANTINED}\n"));
