@@ -204,7 +204,7 @@ impl Source for Remote {
 /// For a command that reads the newest backup by default. After a restore or a rescue, an older one may have more.
 pub(super) async fn other_history_warning(repository: &Repository) -> Result<Option<String>, RepositoryError> {
     let others = Box::pin(recovery::repository::other_histories(repository)).await?;
-    Ok(others.first().map(|id| {
-        format!("another history may have writes that the newest backup lacks; read it with --backup {id}")
-    }))
+    Ok(others
+        .first()
+        .map(|id| format!("another history may have writes that the newest backup lacks; read it with --backup {id}")))
 }

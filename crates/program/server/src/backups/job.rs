@@ -122,7 +122,8 @@ impl Job {
     /// Returns when the run no longer belongs to this member, or would delete more than is now allowed.
     async fn lost(&self, number: u64, task: Task, kept_by_run: Option<(u32, u64)>) {
         let is_outdated = |row: &ScheduleRow| {
-            kept_by_run.is_some_and(|(count, span_ms)| kept(row, task).is_none_or(|now| now.0 > count || now.1 > span_ms))
+            kept_by_run
+                .is_some_and(|(count, span_ms)| kept(row, task).is_none_or(|now| now.0 > count || now.1 > span_ms))
         };
         let has_ended =
             || self.node.backup_schedule().is_ok_and(|row| row.running(number).is_none() || is_outdated(&row));
@@ -260,9 +261,8 @@ mod tests {
     fn a_task_deletes_nothing_while_a_backup_may_be_damaged() {
         let schedule = Some(Schedule { every_s: 60, keep: Some(3), ..Schedule::default() });
         let mut row = ScheduleRow { schedule, ..ScheduleRow::default() };
-        let deleting = |row: &ScheduleRow| {
-            [Task::Backup, Task::Verification, Task::Drill].map(|task| kept(row, task).is_some())
-        };
+        let deleting =
+            |row: &ScheduleRow| [Task::Backup, Task::Verification, Task::Drill].map(|task| kept(row, task).is_some());
         assert_eq!(kept(&row, Task::Backup), Some((3, 150_000)));
         assert_eq!(deleting(&row), [true, true, false]);
         row.verification.failures = 1;
