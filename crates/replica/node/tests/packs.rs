@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use node::Node;
+use recovery::repository::Repository;
 use store::state::{FjallOptions, FjallState, State as _, StateBatch};
 use testkit::cluster::Group;
 use testkit::disk::{files, find};
@@ -15,8 +16,12 @@ use types::command::{Condition, CopyObject, Erase, Source};
 use types::state::{Table, Write};
 use types::{Op, OrderKey, Outcome};
 
+use crate::repository::{open, supply_spares, take};
+
 const BUCKET: &str = "photos";
 const BODY_LEN: usize = 100_000;
+/// Too short for a pack.
+const ROW_LEN: usize = 1000;
 const COUNT: u64 = 40;
 const STORED_LEN: u64 = COUNT * BODY_LEN as u64;
 
@@ -140,6 +145,16 @@ async fn the_scrub_repairs_more_bodies_than_one_check_names() {
     group.stop().await;
 }
 
+/// Stops a node, and writes all rows of its state to files.
+async fn stop_and_flush(node: Node, path: &Path) {
+    node.shutdown().await;
+    drop(node);
+    let state = within(Duration::from_secs(60), async || FjallState::open(path, FjallOptions::default()).ok()).await;
+    let absent = Write { table: Table::Catalog, key: "absent".into(), value: None };
+    state.apply(StateBatch { writes: vec![absent], applied: state.applied().unwrap().unwrap() }).unwrap();
+    state.reclaim(true, &|| true).unwrap();
+}
+
 /// A stopped single node with 300 packed objects, whose index is in a file with a damaged block.
 async fn with_damaged_index(folder: &tempfile::TempDir) {
     let node = Node::start(config(folder)).unwrap();
@@ -148,14 +163,8 @@ async fn with_damaged_index(folder: &tempfile::TempDir) {
         node.included(put(&node, BUCKET, &number.to_string(), &bytes(number, 4100)).await.order).await;
     }
     until(async || node.pack_stats().len == 300 * 4100).await;
-    node.shutdown().await;
-    drop(node);
     let path = folder.path().join("data/state");
-    let state = within(Duration::from_secs(60), async || FjallState::open(&path, FjallOptions::default()).ok()).await;
-    let absent = Write { table: Table::Catalog, key: "absent".into(), value: None };
-    state.apply(StateBatch { writes: vec![absent], applied: state.applied().unwrap().unwrap() }).unwrap();
-    state.reclaim(true, &|| true).unwrap();
-    drop(state);
+    stop_and_flush(node, &path).await;
     // The first row with this hash is the pointer of the object.
     let hash = *blake3::hash(&bytes(7, 4100)).as_bytes();
     let index = files(&path.join("keyspaces/6/tables")).pop().unwrap();
@@ -197,5 +206,51 @@ async fn a_single_node_that_a_damaged_index_has_stopped_starts_again() {
     let node = Node::start(config(&folder)).unwrap();
     assert_eq!(read(&node, BUCKET, "7").await, None);
     assert_has_all_but_the_seventh(&node).await;
+    node.shutdown().await;
+}
+
+/// A stopped single node whose seventh object is in a damaged row. Returns the repository of its backup, and the damaged file.
+async fn with_damaged_row(folder: &tempfile::TempDir) -> (Repository, PathBuf) {
+    let (node, repository) = (Node::start(config(folder)).unwrap(), open(folder.path(), "k"));
+    create_bucket(&node, BUCKET).await;
+    for number in 0..COUNT {
+        node.included(put(&node, BUCKET, &number.to_string(), &bytes(number, ROW_LEN)).await.order).await;
+    }
+    take(&repository, &node, false).await.unwrap();
+    let (path, body) = (folder.path().join("data/state"), bytes(7, ROW_LEN));
+    stop_and_flush(node, &path).await;
+    let trace = &body[100..132];
+    let (file, _) = find(&path.join("keyspaces"), &[trace]).pop().unwrap();
+    let mut stored = std::fs::read(&file).unwrap();
+    let at = stored.windows(trace.len()).position(|window| window == trace).unwrap();
+    stored[at] ^= 1;
+    std::fs::write(&file, stored).unwrap();
+    (repository, file)
+}
+
+async fn repair_rows_from(repository: &Repository, node: &Node) {
+    within(Duration::from_secs(60), async || {
+        let damaged = crate::storage::scrub(node).await.findings.metadata.unwrap().damaged;
+        supply_spares(repository, node).await;
+        (damaged == 0).then_some(())
+    })
+    .await;
+    for number in 0..COUNT {
+        assert!(read(node, BUCKET, &number.to_string()).await == Some(bytes(number, ROW_LEN)), "object {number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_that_has_failed_starts_without_its_damaged_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let (repository, damaged_file) = with_damaged_row(&folder).await;
+    // A node leaves this marker when a compaction has failed at the damage.
+    std::fs::write(folder.path().join("data").join(node::stopped::SUSPECT), b"").unwrap();
+
+    let node = Node::start(config(&folder)).unwrap();
+    assert!(!damaged_file.exists(), "the compaction would fail again");
+    let lost = crate::storage::scrub(&node).await.findings.metadata.unwrap().damaged;
+    assert!((1..10).contains(&lost), "{lost} bodies are lost, but a block has only a few");
+    repair_rows_from(&repository, &node).await;
     node.shutdown().await;
 }

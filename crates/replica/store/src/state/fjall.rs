@@ -249,6 +249,12 @@ impl FjallState {
         self.rows().has_damaged_files(Space::PackIndex)
     }
 
+    /// The same for the bodies that are not in packs.
+    #[must_use]
+    pub fn has_damaged_body_rows(&self) -> bool {
+        self.rows().has_damaged_files(Space::BODIES)
+    }
+
     fn copy_rows(
         &self,
         from: &dyn Rows,

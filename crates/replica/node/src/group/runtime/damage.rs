@@ -19,7 +19,7 @@ use types::state::{StateRead as _, Table};
 use types::{GroupId, ReplicaId};
 
 use super::start::open_disk;
-use super::{pack_index, spare_hashes};
+use super::{salvage, spare_hashes};
 use crate::config::{GroupConfig, NodeConfig};
 use crate::error::StartError;
 use crate::group::state::stored_membership;
@@ -41,7 +41,7 @@ pub(super) fn check_if_suspect(config: &NodeConfig) -> Result<bool, StartError> 
     if !marker.exists() {
         return Ok(false);
     }
-    rebuild_pack_index(config);
+    salvage_state(config);
     if let Some(damage) = find(config, false) {
         return Err(StartError::Damaged(damage));
     }
@@ -58,18 +58,19 @@ pub(super) fn find(config: &NodeConfig, has_failed: bool) -> Option<String> {
     found.unwrap_or_else(|_| Some("the files of the state cannot be parsed".to_owned()))
 }
 
-/// Builds a damaged index of the pack files again. Returns whether another start may succeed.
-pub(super) fn rebuild_pack_index(config: &NodeConfig) -> bool {
+/// See [`salvage::rebuild`]. Returns whether another start may succeed.
+pub(super) fn salvage_state(config: &NodeConfig) -> bool {
     let rebuild = || {
         let group = config.group.as_ref().map_or(GroupId::ROOT, GroupConfig::group);
         let folder = DataFolder::open_for(&config.data, group).ok()?;
-        pack_index::rebuild(&folder, &open_state(&folder).ok()?)
-            .inspect_err(|error| tracing::error!(%error, "the damaged index of the pack files was not rebuilt"))
+        let is_single = config.group.as_ref().is_none_or(|group| !has_peers(&folder, group));
+        salvage::rebuild(&folder, &open_state(&folder).ok()?, is_single)
+            .inspect_err(|error| tracing::error!(%error, "the damaged files of the state were not rebuilt"))
             .ok()
     };
     let is_rebuilt = catch_unwind(AssertUnwindSafe(rebuild)).is_ok_and(|rebuilt| rebuilt == Some(true));
     if is_rebuilt {
-        tracing::warn!("rebuilt the damaged index of the pack files; run `entangle scrub`, and check the disk");
+        tracing::warn!("rebuilt damaged files of the state; run `entangle scrub`, and check the disk");
     }
     is_rebuilt
 }
@@ -158,7 +159,7 @@ fn members(folder: &DataFolder, group: &GroupConfig) -> Option<Vec<ReplicaId>> {
 fn open_state(folder: &DataFolder) -> Result<FjallState, StateError> {
     let open = || {
         store::state::check_manifests(folder.state())
-            .and_then(|()| FjallState::open(folder.state(), pack_index::small_options()))
+            .and_then(|()| FjallState::open(folder.state(), salvage::small_options()))
     };
     let mut opened = open();
     for _ in 0..LOCKED_RETRIES {

@@ -58,7 +58,12 @@ pub(crate) fn start(config: &NodeConfig) -> Result<Arc<Group>, StartError> {
             tracing::warn!("rebuilt damaged ledger files; run `entangle scrub`, and check the disk");
             check_and_open()
         }
-        Ok(Err(StartError::State(_) | StartError::Core(_))) if damage::rebuild_pack_index(config) => check_and_open(),
+        // fjall reports a compaction that has met damage as a failed write.
+        Ok(Err(StartError::State(_) | StartError::Core(_) | StartError::Io { .. }))
+            if damage::salvage_state(config) =>
+        {
+            check_and_open()
+        }
         Ok(Err(error @ (StartError::State(_) | StartError::Ledger(_) | StartError::Core(_)))) => {
             Err(damage::find(config, true).map_or(error, StartError::Damaged))
         }
