@@ -254,3 +254,15 @@ async fn a_single_node_that_has_failed_starts_without_its_damaged_rows() {
     repair_rows_from(&repository, &node).await;
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_repairs_a_later_copy_of_a_damaged_row() {
+    let folder = tempfile::tempdir().unwrap();
+    let (repository, _) = with_damaged_row(&folder).await;
+    let node = Node::start(config(&folder)).unwrap();
+    // A rollback shares a body in the same way.
+    node.included(copy(&node, "7", "copy").await).await;
+    repair_rows_from(&repository, &node).await;
+    assert!(read(&node, BUCKET, "copy").await == Some(bytes(7, ROW_LEN)));
+    node.shutdown().await;
+}

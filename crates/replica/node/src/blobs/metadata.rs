@@ -37,7 +37,8 @@ pub(crate) struct Needs {
 /// Copies from a backup. They are verified when they are used.
 #[derive(Default)]
 pub(crate) struct Supplied {
-    pub(crate) bodies: BTreeMap<[u8; BODY_KEY_LEN], Bytes>,
+    /// By their hashes, because a rollback or a copy after the backup gives the same bytes another key.
+    pub(crate) bodies: BTreeMap<[u8; 32], Bytes>,
     pub(crate) rows: BTreeMap<u64, LogRow>,
     len: usize,
 }

@@ -59,12 +59,12 @@ impl Supplier {
         let full = || ExportError::Unavailable("too many copies are waiting; run the scrub again".to_owned());
         for spare in spares {
             match spare {
-                Spare::Body(key, bytes) => {
-                    let key = key.as_slice().try_into().map_err(|_| ExportError::Malformed)?;
+                Spare::Body(_, bytes) => {
+                    let hash = *blake3::hash(&bytes).as_bytes();
                     let supplied = &mut group.blobs.health.metadata.lock().supplied;
                     supplied
                         .admit(bytes.len())
-                        .then(|| supplied.bodies.insert(key, Vec::from(bytes).into()))
+                        .then(|| supplied.bodies.insert(hash, Vec::from(bytes).into()))
                         .ok_or_else(full)?;
                 }
                 Spare::Entry(index, entry, side) => {

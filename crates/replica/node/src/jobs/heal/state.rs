@@ -182,8 +182,7 @@ fn may_drop(damaged: &DamagedBody, is_given_up: bool) -> bool {
 }
 
 fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::Bytes> {
-    let given = supplied.bodies.get(&body.key).filter(|bytes| *blake3::hash(bytes).as_bytes() == body.digest);
-    given.cloned().or_else(|| group.state.spares.inline_body(body))
+    supplied.bodies.get(&body.digest).cloned().or_else(|| group.state.spares.inline_body(body))
 }
 
 /// Whether a local copy would have less damage, and lose nothing unasked.
