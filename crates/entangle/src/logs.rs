@@ -21,11 +21,13 @@ pub(crate) enum Format {
 }
 
 /// Dependencies that say too much, and the most that is heard of them unless a filter names them: s3s logs every
-/// refused request as an error, and signatures at debug; `frontend` logs what matters of that.
-const QUIET: [(&str, LevelFilter); 4] = [
+/// refused request as an error, and signatures at debug; `frontend` logs what matters of that. `lsm_tree::tree` warns at
+/// every start that small shards of its cache cannot hold whole filters, but the state's filters are partitioned.
+const QUIET: [(&str, LevelFilter); 5] = [
     ("s3s", LevelFilter::OFF),
     ("fjall", LevelFilter::WARN),
     ("lsm_tree", LevelFilter::WARN),
+    ("lsm_tree::tree", LevelFilter::ERROR),
     ("openraft", LevelFilter::ERROR),
 ];
 
@@ -34,9 +36,13 @@ fn quiet(filter: &str) -> impl Iterator<Item = Directive> {
     // A level without a target is for everything that no other directive names.
     let usual = filter.split(',').filter_map(|directive| directive.trim().parse().ok()).next_back();
     let usual = usual.unwrap_or(LevelFilter::OFF);
-    let unnamed = QUIET.into_iter().filter(|(target, _)| !filter.contains(target));
+    let unnamed = QUIET.into_iter().filter(|(target, _)| !filter.contains(crate_of(target)));
     // These directives are valid; without one, logs would only be longer.
     unnamed.filter_map(move |(target, most)| format!("{target}={}", most.min(usual)).parse().ok())
+}
+
+fn crate_of(target: &str) -> &str {
+    target.split_once("::").map_or(target, |(name, _)| name)
 }
 
 /// Where the modules of `gateway` (release 0.2) and `node` (release 0.3) are now, so that filters keep their meaning.
@@ -148,11 +154,19 @@ mod tests {
     #[test]
     fn a_filter_that_lets_nothing_through_hears_nothing_of_dependencies_either() {
         let said = |filter: &str| quiet(filter).map(|directive| directive.to_string()).collect::<Vec<_>>();
-        assert_eq!(said("info"), ["s3s=off", "fjall=warn", "lsm_tree=warn", "openraft=error"]);
-        assert_eq!(said("error,node=debug"), ["s3s=off", "fjall=error", "lsm_tree=error", "openraft=error"]);
+        assert_eq!(said("info"), ["s3s=off", "fjall=warn", "lsm_tree=warn", "lsm_tree::tree=error", "openraft=error"]);
+        assert_eq!(
+            said("error,node=debug"),
+            ["s3s=off", "fjall=error", "lsm_tree=error", "lsm_tree::tree=error", "openraft=error"]
+        );
         for silent in ["off", "node=debug", " off , node=debug"] {
-            assert_eq!(said(silent), ["s3s=off", "fjall=off", "lsm_tree=off", "openraft=off"], "{silent:?}");
+            assert_eq!(
+                said(silent),
+                ["s3s=off", "fjall=off", "lsm_tree=off", "lsm_tree::tree=off", "openraft=off"],
+                "{silent:?}"
+            );
         }
-        assert_eq!(said("info,fjall=trace"), ["s3s=off", "lsm_tree=warn", "openraft=error"]);
+        assert_eq!(said("info,fjall=trace"), ["s3s=off", "lsm_tree=warn", "lsm_tree::tree=error", "openraft=error"]);
+        assert_eq!(said("info,lsm_tree=debug"), ["s3s=off", "fjall=warn", "openraft=error"]);
     }
 }
