@@ -192,7 +192,7 @@ impl S3Api {
     /// Whether the local state has a source whose body a copy can share. That needs no round trip: if the source has changed
     /// meanwhile, the command copies the new one or refuses it.
     fn can_share(&self, source: &Source, is_encrypted: bool) -> S3Result<bool> {
-        // This reads an inline body too. Unless it is packed, the command reads it, and damage would then stop the member.
+        // This reads an inline body too, so that a damaged source fails the request instead of leaving a damaged copy.
         let found =
             self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
         let Some(row) = found.as_ref().map(|object| &object.row) else { return Ok(false) };
