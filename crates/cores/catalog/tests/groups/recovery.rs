@@ -3,6 +3,7 @@
 use catalog::groups::recovery::RetiredSecrets;
 use types::attributes::{BucketChange, DocumentKind};
 use types::groups::Subject;
+use types::identity::IdentityChange;
 
 use super::*;
 
@@ -456,6 +457,30 @@ fn the_first_group_of_a_restored_root_is_newer_than_the_changes_before_it() {
     cluster.restore(ROOT, backup);
     cluster.sync(eu);
     assert_eq!([ROOT, eu].map(|group| cluster.has_key(group, "revoked")), [false; 2]);
+}
+
+#[test]
+fn a_root_stops_marking_after_50_000_subjects_and_its_own_rows_then_win() {
+    let mut cluster = Cluster::single();
+    cluster.done(ROOT, ops::put_key("revoked"));
+    let survivor = cluster.state(ROOT).clone();
+    let eu = cluster.start("eu");
+    cluster.done(ROOT, ops::put_key("newer"));
+    cluster.sync(eu);
+
+    cluster.restore(ROOT, survivor);
+    cluster.done(ROOT, ops::delete_key("revoked"));
+    // This succeeds, and marks its subject, although the root has no such KMS key.
+    let change = |number: u32| Op::ChangeIdentity(Box::new(IdentityChange::DeleteKmsKey(format!("key-{number}"))));
+    cluster.bulk(ROOT, (2..=50_000).chain([2]).map(change));
+    assert!(cluster.has_marks(ROOT), "a second change of a subject does not count");
+    cluster.bulk(ROOT, [change(50_001)]);
+    assert!(!cluster.has_marks(ROOT));
+
+    cluster.sync(eu);
+    for group in [ROOT, eu] {
+        assert_eq!(["revoked", "newer"].map(|id| cluster.has_key(group, id)), [false; 2]);
+    }
 }
 
 fn with_secret(id: &str, secret: &'static str) -> Op {
