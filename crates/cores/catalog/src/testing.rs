@@ -5,13 +5,13 @@ use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use types::groups::{Item, Subject};
+use types::groups::{Item, Stamp, Subject};
 use types::state::{ReadError, StateRead, Table, Visit, Write};
 use types::{OrderKey, Timestamp};
 
 use crate::digest::StateDigest;
 use crate::retry::{ChangeMarker, ChangeTimes};
-use crate::rows::{BucketRow, GroupRow, Holding, Row, StandingRow, key};
+use crate::rows::{BucketRow, GroupRow, Holding, Row, StampRow, StandingRow, key};
 
 /// Rows in memory, and their digest.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -106,6 +106,12 @@ pub fn recovery_without(state: &dyn StateRead, part: RecoveryPart) -> Result<Wri
 #[must_use]
 pub fn mark_deletion(subject: &Subject) -> Write {
     Write { table: Table::Catalog, key: crate::groups::recovery::mark_key(subject).into(), value: None }
+}
+
+/// How new a restored root's rows of a subject are: its mark, or else the root's floor. `None` outside a recovery.
+pub fn known_stamp(state: &dyn StateRead, subject: &Subject) -> Result<Option<Stamp>, ReadError> {
+    let mark: Option<StampRow> = crate::query::row(state, &crate::groups::recovery::mark_key(subject))?;
+    Ok(crate::groups::recovery::progress(state)?.map(|row| mark.map_or(row.floor, |mark| mark.stamp)))
 }
 
 /// The rows of a subject in the state of a group.

@@ -26,6 +26,7 @@ pub(super) const LOST_BUCKET: &str = "no longer serves a bucket that nobody has 
 pub(super) const REVIVED: &str = "has kept a bucket that its groups had deleted";
 pub(super) const UNAWAITED: &str = "has continued without a group that another had named";
 pub(super) const UNDONE: &str = "has undone a client's change";
+pub(super) const WITHDRAWN_RULE: &str = "has a lifecycle rule that was withdrawn";
 pub(super) const FORGOTTEN_SECRET: &str = "would store a revoked secret again";
 
 pub(super) type Checked = Result<(), String>;

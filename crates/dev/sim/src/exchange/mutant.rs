@@ -5,13 +5,13 @@ use core::str::FromStr;
 use catalog::groups;
 use catalog::rows::{BucketRow, GroupRow, ShardState, StandingRow};
 use catalog::testing::{RecoveryPart, bucket_in, bucket_write, group_write, standing_write};
-use catalog::testing::{mark_deletion, recovery_deletion, recovery_without, recovery_write};
-use types::groups::{Adoption, Delivery, Phase, Position, Report, Stamp, Subject};
-use types::{Op, Outcome};
+use catalog::testing::{copied, known_stamp, mark_deletion, recovery_deletion, recovery_without, recovery_write};
+use types::groups::{Adoption, Delivery, GroupOp, Item, Phase, Position, Report, Stamp, Subject, Value};
+use types::{GroupId, Op, Outcome};
 
 use super::check::{CHANGED, EARLY_EVENT, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
-use super::check::{FORGOTTEN_SECRET, LOST_BUCKET, REVIVED, UNAWAITED, UNDONE, WENT_BACK};
+use super::check::{FORGOTTEN_SECRET, LOST_BUCKET, REVIVED, UNAWAITED, UNDONE, WENT_BACK, WITHDRAWN_RULE};
 use super::site::{GROUPS, Site, read};
 
 macro_rules! mutants {
@@ -102,6 +102,12 @@ mutants! {
     CompareGenerations = "compare-generations", LOST_BUCKET;
     /// A restored root keeps its own earlier bucket in place of a group's newer one.
     KeepEarlierBucket = "keep-earlier-bucket", LOST_BUCKET;
+    /// A restored root takes the open bucket of a single group only if its stamp is newer.
+    IgnoreServedBucket = "ignore-served-bucket", LOST_BUCKET;
+    /// A skipped group's offer deletes a bucket that other groups have served since the skip.
+    DeleteLate = "delete-late", DELETED;
+    /// A restored root prefers its own row of a bucket to an owner's row with the same stamp.
+    IgnoreOwnersTie = "ignore-owners-tie", WENT_BACK;
     /// A root's newer settings turn off the versioning that a skipped group has.
     DropProtection = "drop-protection", WENT_BACK;
     /// A root lets clients change the bucket of a skipped group.
@@ -116,6 +122,8 @@ mutants! {
     ForgetAlone = "forget-alone", WENT_BACK;
     /// Such a root denies that a key exists, although a group that it has learned of since may still offer it.
     DenyOwedKey = "deny-owed-key", REVOKED;
+    /// A root that was restored without groups does not give its generation to its first group.
+    ForgetGeneration = "forget-generation", WENT_BACK;
     /// A restored root takes no retired secret from the groups.
     IgnoreRetiredSecrets = "ignore-retired-secrets", FORGOTTEN_SECRET;
     /// A node stores the secret of its environment while the root waits.
@@ -170,6 +178,8 @@ mutants! {
     TrustRestored = "move-trust-restored", TWO_OWNERS;
     /// A restored group takes writes before every other group has reported to a restored root.
     WriteUnsure = "move-write-unsure", TWO_OWNERS;
+    /// The lifecycle rules of the root's backup follow a bucket into the skipped group to which it has moved.
+    KeepRestoredLifecycle = "move-keep-restored-lifecycle", WITHDRAWN_RULE;
     /// The target sends its events without waiting for those of the source.
     SettleEarly = "move-settle-early", EARLY_EVENT;
 }
@@ -290,6 +300,9 @@ impl Mutant {
         if let Some(part) = forgotten {
             root.write(read(recovery_without(&root.state, part)));
         }
+        if self == Self::DeleteLate && !root.is_recovering() {
+            delete_as_if_waiting(root, page);
+        }
         for (name, mut row) in root.buckets().into_iter().filter(|_| self == Self::CompareGenerations) {
             if row.route().is_some_and(|route| !route.has(page.report.group)) {
                 row.hosting.iter_mut().for_each(|hosting| hosting.visited.clear());
@@ -320,8 +333,9 @@ impl Mutant {
                 _ => false,
             };
             if is_hidden {
-                (*stamp, item.rows) = (None, vec![types::groups::Value::default(); item.rows.len()]);
+                (*stamp, item.rows) = (None, vec![Value::default(); item.rows.len()]);
             }
+            self.on_offered_bucket(root, page.report.group, item, stamp);
             if let (Self::DropProtection, Some(own), Some(offered)) = (self, own, offered)
                 && is_same == Some(true)
                 && !root.is_recovering()
@@ -337,6 +351,27 @@ impl Mutant {
             Self::IgnoreMarks => offer.stamps.fill(offer.floor),
             Self::KeepDeleted => offer.has_all_buckets = false,
             Self::TrustRestoredKeys => offer.has_all_buckets = true,
+            _ => {}
+        }
+    }
+
+    /// Changes an offered bucket whose stamp is not newer than the root's, so that no exception applies to it.
+    fn on_offered_bucket(self, root: &Site, group: GroupId, item: &mut Item, stamp: &mut Option<Stamp>) {
+        let (Subject::Bucket(name), Some(offered)) = (&item.subject, bucket_in(item)) else { return };
+        let (own, known) = (root.bucket(name), read(known_stamp(&root.state, &item.subject)));
+        if known.is_some() && *stamp > known {
+            return;
+        }
+        match (self, own) {
+            (Self::IgnoreServedBucket, None) => item.rows.fill(Value::default()),
+            (Self::IgnoreOwnersTie, Some(own)) if own.created == offered.created => *stamp = None,
+            (Self::KeepRestoredLifecycle, Some(own)) if own.route().is_none_or(|route| !route.has(group)) => {
+                let owner = own.route().map_or(GroupId::ROOT, |route| route.groups()[0]);
+                let restored = read(copied(&root.state, item.subject.clone(), owner));
+                if let ([.., lifecycle, _], [.., kept, _]) = (&mut item.rows[..], &restored.rows[..]) {
+                    lifecycle.clone_from(kept);
+                }
+            }
             _ => {}
         }
     }
@@ -383,5 +418,30 @@ impl Mutant {
             standing.is_stale = false;
             site.write(standing_write(&standing));
         }
+    }
+}
+
+/// Lets a root that has continued execute the absent buckets of a page as if it still waited for the page's group.
+fn delete_as_if_waiting(root: &mut Site, page: &Adoption) {
+    let Some(offer) = &page.offer else { return };
+    let until = groups::recovery::continues_after(page);
+    for (name, _) in root.buckets() {
+        let subject = Subject::Bucket(name);
+        let is_covered =
+            Some(&subject) > offer.page.after.as_ref() && until.as_ref().is_none_or(|until| subject <= *until);
+        let offered = page.items.iter().zip(&offer.stamps).find(|(item, _)| item.subject == subject);
+        if !is_covered || offered.is_some_and(|(item, _)| bucket_in(item).is_some()) {
+            continue;
+        }
+        let mut absent = read(copied(&root.state, subject, page.report.group));
+        absent.rows.fill(Value::default());
+        // Without a floor, the page says nothing of any other subject.
+        let mut single = offer.clone();
+        single.stamps = vec![offered.map_or(offer.floor, |(_, stamp)| *stamp)];
+        (single.floor, single.page.is_last) = (None, false);
+        let recovery = read(recovery_write(&root.state));
+        root.write(read(recovery_without(&root.state, RecoveryPart::Continued)));
+        root.execute(GroupOp::Adopt(Box::new(Adoption { items: vec![absent], offer: Some(single), ..page.clone() })));
+        root.write(recovery);
     }
 }

@@ -78,7 +78,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 pub(super) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::new(options);
     let repaired = (0..options.steps * LENGTH).try_for_each(|_| world.step()).and_then(|()| world.repair());
-    match repaired.and_then(|()| world.restore_across_move()) {
+    match repaired.and_then(|()| world.restore_across_move()).and_then(|()| world.withdraw_rule_before_move()) {
         Ok(()) => Ok(world.log.report),
         Err(reason) => Err(Box::new(Failure { seed: options.seed, reason, lines: world.log.report.lines })),
     }
@@ -365,7 +365,20 @@ impl World {
         }
     }
 
+    /// Restores a group. In half of the cases, all groups report to a restored root at once.
     fn restore_from(&mut self, chosen: usize) {
+        self.replace_with_backup(chosen);
+        if self.backups[chosen].0.group != GroupId::ROOT || self.random.one_in(2) {
+            return;
+        }
+        let before = read(groups::route(&self.sites.root().state, BUCKET));
+        self.exchange();
+        if read(groups::route(&self.sites.root().state, BUCKET)) != before {
+            self.log.count("route claimed again");
+        }
+    }
+
+    fn replace_with_backup(&mut self, chosen: usize) {
         let (backup, bodies, floors) = &self.backups[chosen];
         if self.is_of_lost_timeline(backup) {
             self.log.count("undone move restored");
@@ -418,14 +431,6 @@ impl World {
         }
         // The manual asks to stop replaced members.
         self.sites.stop_replaced();
-        if self.random.one_in(2) {
-            return;
-        }
-        let before = read(groups::route(&self.sites.root().state, BUCKET));
-        self.exchange();
-        if read(groups::route(&self.sites.root().state, BUCKET)) != before {
-            self.log.count("route claimed again");
-        }
     }
 
     /// Whether a backup has keys from a move that earlier restores have undone in all groups.

@@ -49,8 +49,15 @@ impl Log {
 
 pub(super) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::new(options);
+    world.bootstrap();
     let repaired = (0..options.steps).try_for_each(|_| world.step()).and_then(|()| world.repair());
-    match repaired.and_then(|()| world.play_scenes()) {
+    let mut checked = repaired.and_then(|()| world.play_scenes());
+    if checked.is_ok() && world.restores {
+        // This scene needs a root that has never had a group.
+        world = World { log: world.log, ..World::new(options) };
+        checked = world.restore_before_first_group();
+    }
+    match checked {
         Ok(()) => Ok(world.log.report),
         Err(reason) => Err(Box::new(Failure { seed: options.seed, reason, lines: world.log.report.lines })),
     }
@@ -84,7 +91,7 @@ impl World {
     fn new(options: Options) -> Self {
         let Options { seed, mutant, .. } = options;
         let mut random = Random::new(seed, "exchange");
-        let mut world = Self {
+        Self {
             mutant,
             sites: Sites::new(&mut random),
             network: Network::new(seed, mutant),
@@ -99,9 +106,7 @@ impl World {
             restores: random.one_in(2),
             may_overflow: random.one_in(8),
             random,
-        };
-        world.bootstrap();
-        world
+        }
     }
 
     fn bootstrap(&mut self) {

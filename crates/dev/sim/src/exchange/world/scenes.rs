@@ -1,16 +1,20 @@
 //! The end of a run with restores. Chance seldom puts the creation or the deletion of a bucket between a backup and its restore.
 
-use catalog::{LOGIC_WITH_KEPT_COPIES, groups};
+use catalog::testing::{recovery_deletion, recovery_write};
+use catalog::{LOGIC_VERSION, LOGIC_WITH_KEPT_COPIES, groups};
 use types::command::{CreateBucket, DeleteAccessKey, DeleteBucket, DeleteItem, DeleteObjects, PutAccessKey};
+use types::command::{SetVersioning, Versioning};
+use types::groups::{GroupOp, MoveStep};
 use types::history::{Change, Point};
 use types::identity::{IdentityChange, Role};
 use types::{GroupId, Op, Outcome};
 
-use super::super::check::{Checked, REVIVED};
+use super::super::Mutant;
+use super::super::check::{Checked, REVIVED, WENT_BACK};
 use super::super::clients::{OBJECTS, Revocation, Right, put};
 use super::super::rows::NAME;
 use super::super::site::read;
-use super::World;
+use super::{World, done};
 
 /// The group that holds the bucket, and its location. It reports last.
 pub(super) const HOLDER: (GroupId, &str) = (GroupId(3), "third");
@@ -39,7 +43,64 @@ impl World {
             Self::restore_after_unaware_root,
         ];
         let scene = *self.random.pick(&scenes);
+        scene(self)?;
+        let scenes =
+            [Self::restore_during_versioning, Self::restore_twice_across_creation, Self::write_before_late_deletion];
+        let scene = *self.random.pick(&scenes);
         scene(self)
+    }
+
+    /// A root without groups is restored, and then gets a key and its groups. The key's deletion must outlive a second restore,
+    /// although the backup has a mark of the first restore's generation on the key.
+    pub(super) fn restore_before_first_group(&mut self) -> Checked {
+        let mut root = self.sites.root().restored(self.sites.root(), &mut self.random);
+        self.sites.take_over(&mut root, true, LOGIC_VERSION);
+        let key = PutAccessKey { access_key: NAME.to_owned(), sealed: "-".into(), description: "0".into() };
+        for op in [Op::PutNode(root.node()), Op::PutAccessKey(key)] {
+            done(&mut root, op);
+        }
+        let (backup, recovery) = ((root.clone(), super::Told::default()), read(recovery_write(&root.state)));
+        if self.mutant == Some(Mutant::ForgetGeneration) {
+            root.write(recovery_deletion());
+        }
+        *self.sites.root_mut() = root;
+        self.bootstrap();
+        if self.mutant == Some(Mutant::ForgetGeneration) {
+            self.sites.root_mut().write(recovery);
+        }
+        self.change_at_root(Op::DeleteAccessKey(DeleteAccessKey { access_key: NAME.to_owned() }))?;
+        let is_rescue = self.random.one_in(2);
+        self.restore(&backup, is_rescue);
+        self.repair()
+    }
+
+    /// The owner has accepted the task that enables versioning again. A group that only copies the bucket has the same stamp
+    /// and suspended versioning, and reports first.
+    fn restore_during_versioning(&mut self) -> Checked {
+        let bucket = "versioned";
+        let set = |versioning| Op::SetVersioning(SetVersioning { bucket: bucket.to_owned(), versioning });
+        self.create_in(bucket, HOLDER.1)?;
+        self.introduce_other(bucket);
+        self.change_at_root(set(Versioning::Enabled))?;
+        self.change_at_root(set(Versioning::Suspended))?;
+        let backup = self.backup(GroupId::ROOT);
+        self.rows.execute(self.sites.root_mut(), set(Versioning::Enabled));
+        self.sync_in_order([OTHER])?;
+        // A second round would bring the end of the task, with a newer stamp.
+        let owner = self.sites.index(HOLDER.0);
+        self.network.round(&mut self.sites, owner, &mut self.log);
+        self.restore(&backup, false);
+        self.sync_in_order([OTHER, HOLDER.0])?;
+        self.repair()?;
+        let is_kept = self.sites.of(HOLDER.0).bucket(bucket).is_some_and(|row| row.versioning == Versioning::Enabled);
+        if is_kept { Ok(()) } else { Err(format!("the owner {WENT_BACK}: the versioning of {bucket} is suspended")) }
+    }
+
+    /// Lets [`OTHER`] copy a bucket in which it has no shard.
+    pub(super) fn introduce_other(&mut self, bucket: &str) {
+        let created = self.sites.root().bucket(bucket).unwrap_or_default().created;
+        let step = MoveStep::Introduce { group: OTHER, created };
+        done(self.sites.root_mut(), GroupOp::Move { bucket: bucket.to_owned(), step });
     }
 
     /// One shard knows that its bucket is deleted, and the other is only closed. Only the first knows that a role is deleted too.

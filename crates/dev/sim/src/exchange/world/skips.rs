@@ -2,15 +2,15 @@
 //! says what the group must keep.
 
 use types::attributes::{BucketChange, ConfigureBucket};
-use types::command::{SetVersioning, Versioning};
-use types::groups::{GroupOp, MoveStep};
+use types::command::{DeleteBucket, SetVersioning, Versioning};
 use types::identity::{IdentityChange, Role};
-use types::{GroupId, Op};
+use types::{GroupId, Op, Outcome};
 
 use super::super::check::{Checked, LOST_BUCKET, WENT_BACK};
+use super::super::clients::put;
 use super::super::rows::NAME;
+use super::World;
 use super::scenes::{BOTH, HOLDER, OTHER};
-use super::{World, done};
 
 const BUCKET: &str = "skipped";
 
@@ -52,9 +52,7 @@ impl World {
     pub(super) fn restore_after_unaware_root(&mut self) -> Checked {
         self.create_in(BUCKET, HOLDER.1)?;
         let backups = [OTHER, GroupId::ROOT].map(|group| self.backup(group));
-        let created = self.sites.root().bucket(BUCKET).unwrap_or_default().created;
-        let step = MoveStep::Introduce { group: OTHER, created };
-        done(self.sites.root_mut(), GroupOp::Move { bucket: BUCKET.to_owned(), step });
+        self.introduce_other(BUCKET);
         self.sync_in_order([OTHER, HOLDER.0])?;
         let aware = self.backup(GroupId::ROOT);
         backups.iter().for_each(|backup| self.restore(backup, false));
@@ -62,8 +60,45 @@ impl World {
         self.restore(&aware, false);
         self.sync_in_order([HOLDER.0, OTHER])?;
         self.repair()?;
-        let is_served = self.sites.of(HOLDER.0).bucket(BUCKET).is_some_and(|row| row.admits(None).is_ok());
-        if is_served { Ok(()) } else { Err(format!("the skipped group {LOST_BUCKET}: {BUCKET}")) }
+        self.check_served(HOLDER.0, BUCKET)
+    }
+
+    /// Only the skipped group knows a bucket. After a second restore, the root's floor is above the bucket's stamp.
+    pub(super) fn restore_twice_across_creation(&mut self) -> Checked {
+        let (bucket, backup) = ("unknown", self.backup(GroupId::ROOT));
+        self.create_in(bucket, HOLDER.1)?;
+        self.restore(&backup, false);
+        self.continue_without_holder()?;
+        let is_rescue = self.random.one_in(2);
+        self.restore(&self.backup(GroupId::ROOT), is_rescue);
+        self.repair()?;
+        self.check_served(HOLDER.0, bucket)
+    }
+
+    /// Only the skipped group knows that a sharded bucket was deleted. The other shard opens again and takes a write, so the
+    /// bucket must stay.
+    pub(super) fn write_before_late_deletion(&mut self) -> Checked {
+        let bucket = "reopened";
+        self.create_in(bucket, BOTH)?;
+        let backup = self.backup(GroupId::ROOT);
+        self.rows.execute(self.sites.root_mut(), Op::DeleteBucket(DeleteBucket { bucket: bucket.to_owned() }));
+        self.sync_in_order([OTHER, HOLDER.0])?;
+        self.restore(&backup, false);
+        self.continue_without_holder()?;
+        let shard = self.sites.of_mut(OTHER);
+        let row = shard.bucket(bucket).unwrap_or_default();
+        let key = (0..100).map(|number| format!("key-{number}")).find(|key| row.admits(Some(key)).is_ok());
+        let outcome = key.map(|key| shard.execute(put(bucket.to_owned(), &key)));
+        if !matches!(outcome, Some(Outcome::Written(_))) {
+            return Err(format!("group {OTHER} takes no write to {bucket} after the skip: {outcome:?}"));
+        }
+        self.repair()?;
+        self.check_served(OTHER, bucket)
+    }
+
+    fn check_served(&self, group: GroupId, bucket: &str) -> Checked {
+        let is_served = self.sites.of(group).bucket(bucket).is_some_and(|row| row.admits(None).is_ok());
+        if is_served { Ok(()) } else { Err(format!("group {group} {LOST_BUCKET}: {bucket}")) }
     }
 
     pub(super) fn limit_inline(&mut self, bucket: &str) {
