@@ -7,7 +7,7 @@ use sim::exchange::{COVERAGE, MOVE_COVERAGE, Mutant, Options, catch, run};
 #[test]
 fn seeds_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    for seed in (0..30).chain([36, 46]) {
+    for seed in (0..30).chain([36, 46, 5003]) {
         let report = run(Options::new(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason));
         reached.extend(report.counts.into_keys());
     }

@@ -44,6 +44,9 @@ struct Held {
     is_skipped: bool,
     /// That root knew no group. The rows that are no buckets are then checked too.
     has_lone_root: bool,
+    /// An earlier root has continued without it, and has sent its own rows to another group. Those outrank this group's, and
+    /// may reach the present root only after this group has completed a copy.
+    is_outranked: bool,
     /// Its last command at the last check.
     checked: OrderKey,
 }
@@ -187,8 +190,11 @@ impl Rows {
         self.changed.clear();
         self.written.clear();
         // The new root does not know what the one before it has left for a skipped group.
-        self.held.values_mut().filter(|held| held.is_skipped).for_each(|held| held.forget(|_| true));
         let groups = &sites.current()[1..];
+        for held in self.held.values_mut().filter(|held| held.is_skipped) {
+            held.forget(|_| true);
+            held.is_outranked |= groups.iter().any(|site| !site.follows_lost_root);
+        }
         let is_whole = |site: &&Site| {
             let standing = site.standing();
             let is_blocked = site.buckets().iter().any(|(_, row)| state(row) == ShardState::Blocking);
@@ -247,6 +253,10 @@ impl Rows {
                     let Subject::Bucket(name) = subject else { return !has_lone_root };
                     self.changed.contains(subject) || root.bucket(name).is_some_and(|row| row.created != *created)
                 });
+            }
+            if held.is_outranked {
+                held.forget(|(subject, _)| !matches!(subject, Subject::Bucket(_)));
+                held.is_outranked = may_get_offer || identities(site) != identities(root);
             }
             if core::mem::replace(&mut held.checked, site.last_order()) != site.last_order() {
                 self.check_group(site, &mut held).map_err(|reason| format!("group {} {reason}", site.group))?;
@@ -315,6 +325,10 @@ pub(super) fn values(site: &Site) -> Values {
         }
     }
     values
+}
+
+fn identities(site: &Site) -> Values {
+    values(site).into_iter().filter(|((subject, _), _)| !matches!(subject, Subject::Bucket(_))).collect()
 }
 
 /// The subject of a deletion that also succeeds if there is nothing to delete.
