@@ -64,6 +64,9 @@ fn install(release: &Release, root: &Path) -> Result<(), Error> {
 fn libraries(release: &Release, staging: &Path) -> Result<String, Error> {
     // dpkg-shlibdeps runs only beside a source package's control file.
     write(&staging.join("debian/control"), "Source: entangle-store\n")?;
-    let found = output(Command::new("dpkg-shlibdeps").arg("-O").arg(&release.binary).current_dir(staging))?;
+    // The loader may prefer the `libgcc_s` of a compiler that is in no package.
+    let triplet = output(Command::new("dpkg-architecture").arg("-qDEB_HOST_MULTIARCH"))?;
+    let system = format!("-l/lib/{}", triplet.trim());
+    let found = output(Command::new("dpkg-shlibdeps").args(["-O", &system]).arg(&release.binary).current_dir(staging))?;
     Ok(found.trim().trim_start_matches("shlibs:Depends=").to_owned())
 }
