@@ -262,8 +262,9 @@ impl Merger<'_, '_> {
             Some(mark) => mark.groups.contains(&self.group),
             None => hosting.is_copied_by(self.group),
         };
-        // A root of a later generation may not have known of the bucket's moves.
-        let is_comparable = stamp.generation == known.generation || hosting.visited.is_empty();
+        // A root of a later generation may not have known of the bucket's moves. Only the mark has those of a restored group.
+        let needs_no_move = hosting.visited.is_empty() && hosting.is_copied_by(self.group);
+        let is_comparable = stamp.generation == known.generation || needs_no_move;
         // Other groups may have taken writes since the root has continued.
         let is_in_time = !self.is_late || hosting.route.groups() == [self.group];
         let was_deleted = stamp > known && would_have_it && self.offer.has_all_buckets && is_comparable;
