@@ -288,7 +288,11 @@ impl Rows {
             }
             let (history, before) = (self.history.get(&id), held.versions.get(&id).copied().unwrap_or(0));
             let later = history.and_then(|history| history[before..].iter().position(|known| *known == value));
-            held.versions.insert(id.clone(), before + later.ok_or_else(|| format!("{WENT_BACK}: {id:?}"))?);
+            let went_back = || {
+                let last = history.and_then(|history| history.get(before));
+                format!("{WENT_BACK}: {id:?} is {value:?}, and was {last:?}")
+            };
+            held.versions.insert(id.clone(), before + later.ok_or_else(went_back)?);
             let Subject::Bucket(name) = &id.0 else { continue };
             let row = site.bucket(name).unwrap_or_default();
             let protection = (row.versioning != Versioning::Off, row.lock.is_some());

@@ -317,7 +317,8 @@ impl World {
         self.observed = now;
         self.sites.note_copies();
         self.oracle.check(&self.sites, &self.driver)?;
-        self.rows.check(&self.sites)
+        // Below cluster version 9 the root recovers no rows, and the target of a later move drops the bucket's lifecycle rules.
+        if self.takeover_logic == LOGIC_VERSION { self.rows.check(&self.sites) } else { Ok(()) }
     }
 
     fn order(&mut self) {
