@@ -29,8 +29,19 @@ fn body(bucket: &str, number: usize) -> Vec<u8> {
 
 async fn fill(client: &Client, bucket: &str) {
     for number in 0..KEYS {
-        client.put_object(bucket, &format!("key-{number}"), body(bucket, number)).await.unwrap();
+        despite_stalls(async || client.put_object(bucket, &format!("key-{number}"), body(bucket, number)).await).await;
     }
+}
+
+/// Expects a write to another group to succeed. A node that is starved for three seconds loses its connection to that group.
+async fn despite_stalls<T>(mut write: impl AsyncFnMut() -> Result<T, client::Error>) {
+    let outcome = eventually(async || match write().await {
+        Err(client::Error::Refused(refused)) if refused.message.contains("The connection to the member broke") => {
+            Err(refused)
+        }
+        outcome => Ok(outcome),
+    });
+    outcome.await.unwrap();
 }
 
 /// Waits until `bucket` can be read, and compares it with what [`fill`] wrote to `source`.

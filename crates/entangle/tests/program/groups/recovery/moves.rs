@@ -4,7 +4,7 @@ use client::Request;
 use http::{HeaderName, HeaderValue, Method};
 use testkit::wait::{ensure, eventually};
 
-use super::{KEYS, back_up, check, client_of, done, filled, restore, save_token, words};
+use super::{KEYS, back_up, check, client_of, despite_stalls, done, filled, restore, save_token, words};
 use crate::groups::{Groups, refusal};
 use crate::support::{Ended, Serving};
 
@@ -14,7 +14,7 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
     cluster.client("root-1").put_object("plain", "changed", "old").await.unwrap();
     done(&back_up(&cluster, ""));
     cluster.json("root-1", &words("bucket move plain --location europe"));
-    cluster.client("root-1").put_object("plain", "changed", "new").await.unwrap();
+    despite_stalls(async || cluster.client("root-1").put_object("plain", "changed", "new").await).await;
     let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     let enable = Request::new(Method::PUT, "/placed").query("versioning", "").body(enabled);
     cluster.client("root-1").send_ok(enable).await.unwrap();
@@ -31,13 +31,13 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
         done(&cluster.place.run(&words(&line)))
     };
     // It passes requests on to the group before it is ready itself.
-    let status = format!("status --keys new-root-keys --endpoint {}", root.endpoint());
-    eventually(async || cluster.place.run(&words(&status)).succeeded()).await;
-    assert!(run("status").to_string().contains("entangle group purge root plain"));
+    let status = format!("--json status --keys new-root-keys --endpoint {}", root.endpoint());
+    let status = eventually(async || cluster.place.run(&words(&status)).succeeded()).await;
+    assert!(status.json().to_string().contains("entangle group purge root plain"), "{status:?}");
     let backup = format!("backup --to later --key-file backup.key --keys new-root-keys --endpoint {}", root.endpoint());
     eventually(async || cluster.place.run(&words(&backup)).succeeded()).await;
     run("bucket restore s3://plain --orphan --location europe --from later --key-file backup.key");
-    assert_eq!(client.read_object("plain-restored", "changed", 10).await.unwrap(), "old");
+    assert_eq!(eventually(async || client.read_object("plain-restored", "changed", 10).await).await, "old");
     // Versioning was enabled after the root's backup.
     run("bucket restore s3://placed --from later --key-file backup.key");
     let versioning = client.send_ok(Request::new(Method::GET, "/placed-restored").query("versioning", "")).await;
@@ -198,7 +198,7 @@ async fn a_restored_root_serves_nothing_while_the_bucket_may_be_in_a_silent_grou
     let mut cluster = filled(&[("root", 1), ("eu", 1), ("us", 1)]).await;
     done(&back_up(&cluster, ""));
     cluster.json("root-1", &words("bucket move plain --location europe"));
-    cluster.client("root-1").put_object("plain", "changed", "new").await.unwrap();
+    despite_stalls(async || cluster.client("root-1").put_object("plain", "changed", "new").await).await;
     cluster.kill("root-1");
     cluster.kill("eu-1");
     save_token(&cluster, "us-1");
