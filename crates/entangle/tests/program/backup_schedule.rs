@@ -193,8 +193,13 @@ async fn a_backup_into_a_bucket_of_the_same_cluster_fails() {
     succeeds(&place, &node, &format!("backup schedule set --to s3://backups/main/ --every 1d {store}"));
     let failed = awaited(&admin, |backups| backups.backup.last.is_some()).await.backup;
     assert!(failed.last_success.is_none());
-    assert!(failed.last.unwrap().error.unwrap().contains("a bucket of this cluster"));
+    let first = failed.last.unwrap();
+    assert!(first.error.unwrap().contains("a bucket of this cluster"));
     reaches(&admin, HealthState::Degraded).await;
+
+    assert!(refusal(&place, &node, "backup schedule run --wait").contains("a bucket of this cluster"));
+    let retry = admin.api().backup_schedule().await.unwrap().into_inner().backup.last.unwrap();
+    assert_eq!(retry.backup, first.backup, "a retry must not write another backup");
 }
 
 #[tokio::test]

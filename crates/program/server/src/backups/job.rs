@@ -21,6 +21,7 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const ABSENT_POLLS_MAX: u32 = 10;
 /// A drill may use as much memory as its member, and at least this.
 const DRILL_MEMORY_LEN_MIN: u64 = 512 << 20;
+const OWN_BUCKET: &str = "the repository is a bucket of this cluster, and would be lost with it; name another store";
 
 pub(super) struct Job {
     node: Node,
@@ -151,6 +152,12 @@ impl Job {
             let work = Work::Drill(self.drill(schedule, base)?);
             return Ok((self.worker.0)(Assignment { target, work }).await);
         }
+        // Each retry would store the files of the earlier attempts again.
+        if let Some(id) = row.backup.last.as_ref().and_then(|run| run.result.backup.clone())
+            && Box::pin(self.stores_manifest(&schedule.repositories.root, &id)).await
+        {
+            return Ok(Verdict { backup: Some(id), ..Verdict::failed(OWN_BUCKET) });
+        }
         let unusable =
             |error: std::io::Error| format!("the member cannot serve the backup on a loopback port: {error}");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(unusable)?;
@@ -175,8 +182,7 @@ impl Job {
         if let Some(id) = &verdict.backup
             && Box::pin(self.stores_manifest(&schedule.repositories.root, id)).await
         {
-            let error = "the repository is a bucket of this cluster, and would be lost with it; name another store";
-            verdict.error = Some(error.to_owned());
+            verdict.error = Some(OWN_BUCKET.to_owned());
         }
         if keep != schedule.keep {
             verdict.warning.get_or_insert_with(|| "nothing is deleted after a failed verification or drill".to_owned());
@@ -184,7 +190,7 @@ impl Job {
         Ok(verdict)
     }
 
-    /// Whether this group is known to hold the manifest that it has just written. The store's address cannot tell that,
+    /// Whether this group is known to hold the manifest of one of its own backups. The store's address cannot tell that,
     /// because any name or proxy may lead here.
     async fn stores_manifest(&self, url: &str, id: &str) -> bool {
         let Some(path) = url.strip_prefix("s3://") else { return false };
