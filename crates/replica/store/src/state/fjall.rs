@@ -255,6 +255,12 @@ impl FjallState {
         self.rows().has_damaged_files(Space::BODIES)
     }
 
+    /// Whether such a body cannot be read because its file is damaged, and not because the operating system refuses.
+    #[must_use]
+    pub fn is_damaged_body_row(&self, key: &[u8]) -> bool {
+        self.rows().is_damaged(Space::BODIES, key)
+    }
+
     fn copy_rows(
         &self,
         from: &dyn Rows,

@@ -63,7 +63,7 @@ pub(super) fn salvage_state(config: &NodeConfig) -> bool {
     let rebuild = || {
         let group = config.group.as_ref().map_or(GroupId::ROOT, GroupConfig::group);
         let folder = DataFolder::open_for(&config.data, group).ok()?;
-        let is_single = config.group.as_ref().is_none_or(|group| !has_peers(&folder, group));
+        let is_single = config.group.as_ref().is_none_or(|group| members(&folder, group) == Some(vec![group.replica]));
         salvage::rebuild(&folder, &open_state(&folder).ok()?, is_single)
             .inspect_err(|error| tracing::error!(%error, "the damaged files of the state were not rebuilt"))
             .ok()

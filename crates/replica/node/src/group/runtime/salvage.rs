@@ -82,7 +82,7 @@ fn copy_remaining_bodies(view: &dyn StateRead, state: &FjallState, copy: &FjallS
         match view.get(Table::Bodies, &body.key) {
             Ok(Some(value)) => pushed = batch.push(Table::Bodies, &body.key, &value),
             Ok(None) => {}
-            Err(_) if state.read_failure(Table::Bodies, &body.key).is_none() => lost += 1,
+            Err(_) if state.is_damaged_body_row(&body.key) => lost += 1,
             // Bytes that the operating system refuses to read may be intact.
             Err(error) => pushed = Err(damaged(Table::Bodies, &error)),
         }
