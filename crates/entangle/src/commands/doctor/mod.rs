@@ -23,7 +23,9 @@ pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Envir
         return Err(Failure::usage("--skip names every check; leave one out").into());
     }
     // The checks would skip an invalid file, with which this host's node cannot start again.
-    HostSettings::find(environment)?;
+    if args.remote.endpoint.is_none() {
+        HostSettings::find(environment)?;
+    }
     let remote = Remote::open_for(&args.remote, environment, gather::TIMEOUT)?;
     let file = status_backups::own_file(&remote, environment);
     let kit_on_host = file.as_ref().and_then(|_| status_backups::kit_on_host(environment));

@@ -46,7 +46,7 @@ pub(super) async fn run(
         let others = groups::add_all(&mut source, bucket, args, console).await?;
         (source, others)
     };
-    let other_history = if backup.is_none() { other_history_warning(&repository).await? } else { None };
+    let other_history = if backup.is_none() { other_history_warning(&repository).await.ok().flatten() } else { None };
     let listed = |versions| display.progress.borrow_mut().show("listing versions", versions, 0, false);
     let contents = Contents::of(&source, listed).await.map_err(failure)?;
     display.progress.borrow_mut().hide();
