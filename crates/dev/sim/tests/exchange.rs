@@ -17,7 +17,7 @@ fn seeds_pass_and_reach_every_situation() {
 #[test]
 fn moves_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    for seed in (0..22).chain([932_000_628, 932_001_142]) {
+    for seed in (0..22).chain([932_000_628, 932_001_142, 942_000_748]) {
         let report = run(Options { moves: true, ..Options::new(seed) });
         reached.extend(report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason)).counts.into_keys());
     }

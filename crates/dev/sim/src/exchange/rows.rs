@@ -140,10 +140,13 @@ impl Rows {
     /// Executes a client's change at the root.
     pub(super) fn execute(&mut self, root: &mut Site, op: Op) {
         let (mut before, deleted) = (values(root), deleted_by(&op));
+        let configured = if let Op::ConfigureBucket(configure) = &op { Some(configure.bucket.clone()) } else { None };
         let outcome = match self.mutant {
             Some(mutant) => mutant.execute_change(root, op),
             None => root.execute(op),
         };
+        // The root's settings of a bucket count as new even if the client has repeated a value.
+        self.changed.extend(configured.filter(|_| outcome == Outcome::Done).map(Subject::Bucket));
         // The deletion counts even if this root lacks the row, which a group may have.
         if let (Some(subject), Outcome::Done) = (deleted, outcome) {
             before.remove(&(subject, OrderKey::default()));
