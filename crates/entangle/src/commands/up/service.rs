@@ -72,6 +72,10 @@ impl Service {
         let mut enrol = self.step("enrol", name, console)?;
         enrol.env(secrets::VARIABLE, &secrets);
         enrol.args(args.new.then_some("--new")).args(args.skip_network_check.then_some("--skip-network-check"));
+        // A node that is still starting has not locked its directory, so the step would take its old token for a new one.
+        if is_active() && host.has_data()? {
+            enrol.env_remove("ENTANGLE_JOIN");
+        }
         enrol.envs(invitation.map(|invitation| ("ENTANGLE_JOIN", invitation.to_string())));
         let enrolled = outcome(enrol.status())?;
         if enrolled.exit != Exit::Done {
@@ -94,7 +98,7 @@ impl Service {
             if let Some(status) = child.try_wait().transpose() {
                 return outcome(status);
             }
-            if run(Command::new("systemctl").args(["is-active", UNIT])).is_err() {
+            if !is_active() {
                 // The step may have exited by itself meanwhile.
                 let _ = child.kill().and_then(|()| child.wait());
                 let advice = "`journalctl -u entangle -n 20` says why; correct that, and repeat this command";
@@ -225,6 +229,10 @@ impl Service {
             },
         }))
     }
+}
+
+fn is_active() -> bool {
+    run(Command::new("systemctl").args(["is-active", UNIT])).is_ok()
 }
 
 /// If this is interrupted, systemd still reports the old directories, so the next run repeats it.
