@@ -6,7 +6,7 @@ use catalog::groups;
 use catalog::rows::{BucketRow, GroupRow, ShardState, StandingRow};
 use catalog::testing::{RecoveryPart, bucket_in, bucket_write, group_write, standing_write};
 use catalog::testing::{copied, known_stamp, mark_deletion, recovery_deletion, recovery_without, recovery_write};
-use types::groups::{Adoption, Delivery, GroupOp, Item, Phase, Position, Report, Stamp, Subject, Value};
+use types::groups::{Adoption, Delivery, GroupOp, Item, Offer, Phase, Position, Report, Stamp, Subject, Value};
 use types::{GroupId, Op, Outcome};
 
 use super::check::{CHANGED, EARLY_EVENT, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
@@ -303,12 +303,6 @@ impl Mutant {
         if self == Self::DeleteLate && !root.is_recovering() {
             delete_as_if_waiting(root, page);
         }
-        for (name, mut row) in root.buckets().into_iter().filter(|_| self == Self::CompareGenerations) {
-            if row.route().is_some_and(|route| !route.has(page.report.group)) {
-                row.hosting.iter_mut().for_each(|hosting| hosting.visited.clear());
-                root.write(bucket_write(&name, &row));
-            }
-        }
     }
 
     /// Changes a page before a restored root executes it.
@@ -351,6 +345,7 @@ impl Mutant {
             Self::IgnoreMarks => offer.stamps.fill(offer.floor),
             Self::KeepDeleted => offer.has_all_buckets = false,
             Self::TrustRestoredKeys => offer.has_all_buckets = true,
+            Self::CompareGenerations => offer_absence_in_known_generation(root, items, offer),
             _ => {}
         }
     }
@@ -443,5 +438,21 @@ fn delete_as_if_waiting(root: &mut Site, page: &Adoption) {
         root.write(read(recovery_without(&root.state, RecoveryPart::Continued)));
         root.execute(GroupOp::Adopt(Box::new(Adoption { items: vec![absent], offer: Some(single), ..page.clone() })));
         root.write(recovery);
+    }
+}
+
+/// Adds the root's buckets that a page lacks as deletions, each with a stamp that the root can compare with its own.
+fn offer_absence_in_known_generation(root: &Site, items: &mut Vec<Item>, offer: &mut Offer) {
+    for (name, _) in root.buckets() {
+        let subject = Subject::Bucket(name);
+        let Err(at) = items.binary_search_by(|item| item.subject.cmp(&subject)) else { continue };
+        let is_covered = Some(&subject) > offer.page.after.as_ref() && (offer.page.is_last || at < items.len());
+        let known = read(known_stamp(&root.state, &subject)).filter(|known| is_covered && offer.floor > Some(*known));
+        let Some(mut stamp) = known else { continue };
+        stamp.change.item += 1;
+        let mut item = read(copied(&root.state, subject, GroupId::ROOT));
+        item.rows.fill(Value::default());
+        items.insert(at, item);
+        offer.stamps.insert(at, Some(stamp));
     }
 }
