@@ -7,7 +7,7 @@ use sim::exchange::{COVERAGE, MOVE_COVERAGE, Mutant, Options, catch, run};
 #[test]
 fn seeds_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    for seed in (0..30).chain([36, 46, 5003]) {
+    for seed in (0..30).chain([36, 46, 5003, 951_001_393]) {
         let report = run(Options::new(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason));
         reached.extend(report.counts.into_keys());
     }
@@ -17,7 +17,8 @@ fn seeds_pass_and_reach_every_situation() {
 #[test]
 fn moves_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    for seed in (0..22).chain([932_000_628, 932_001_142, 942_000_748]) {
+    let rare = [932_000_628, 932_001_142, 942_000_748, 952_000_127, 952_000_585, 952_000_917, 952_001_130];
+    for seed in (0..22).chain(rare) {
         let report = run(Options { moves: true, ..Options::new(seed) });
         reached.extend(report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason)).counts.into_keys());
     }

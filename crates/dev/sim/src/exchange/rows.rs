@@ -11,7 +11,7 @@ use catalog::rows::{BucketRow, ShardState, TaskKind};
 use catalog::testing::copied;
 use types::attributes::{BucketChange, ConfigureBucket, DocumentKind, LockRule};
 use types::command::{DeleteAccessKey, Operate, PutAccessKey, SetVersioning, Versioning};
-use types::groups::{Phase, Subject, Value};
+use types::groups::{Generation, Phase, Subject, Value};
 use types::identity::{IdentityChange, Role, Rotation, RotationStage};
 use types::kms::KmsKey;
 use types::lifecycle::{Expiration, Lifecycle, LifecycleRule};
@@ -44,8 +44,10 @@ struct Held {
     is_skipped: bool,
     /// That root knew no group. The rows that are no buckets are then checked too.
     has_lone_root: bool,
-    /// An earlier root has continued without it, and has sent its own rows to another group. Those outrank this group's, and
-    /// may reach the present root only after this group has completed a copy.
+    /// The generation of its rows before it had a copy from the present root.
+    generation: Option<Generation>,
+    /// The root has continued without a group whose rows are of a later generation. They may be of another history, and replace
+    /// what this group has got meanwhile.
     is_outranked: bool,
     /// Its last command at the last check.
     checked: OrderKey,
@@ -193,11 +195,9 @@ impl Rows {
         self.changed.clear();
         self.written.clear();
         // The new root does not know what the one before it has left for a skipped group.
+        self.held.values_mut().filter(|held| held.is_skipped).for_each(|held| held.forget(|_| true));
         let groups = &sites.current()[1..];
-        for held in self.held.values_mut().filter(|held| held.is_skipped) {
-            held.forget(|_| true);
-            held.is_outranked |= groups.iter().any(|site| !site.follows_lost_root);
-        }
+        groups.iter().for_each(|site| self.note_generation(site));
         let is_whole = |site: &&Site| {
             let standing = site.standing();
             let is_blocked = site.buckets().iter().any(|(_, row)| state(row) == ShardState::Blocking);
@@ -248,8 +248,14 @@ impl Rows {
                 return Err(format!("the root {UNDONE}: {id:?}"));
             }
         }
+        if self.is_moving && self.has_skipped() {
+            self.record_combinations(root);
+        }
+        sites.current()[1..].iter().filter(|site| site.follows_lost_root).for_each(|site| self.note_generation(site));
+        let skipped = self.held.values().filter(|held| held.is_skipped).filter_map(|held| held.generation).max();
         for site in &sites.current()[1..] {
             let mut held = self.held.remove(&site.group).unwrap_or_default();
+            held.is_outranked |= held.generation < skipped;
             if held.is_skipped {
                 let has_lone_root = held.has_lone_root;
                 held.forget(|(subject, created)| {
@@ -258,8 +264,8 @@ impl Rows {
                 });
             }
             if held.is_outranked {
-                held.forget(|(subject, _)| !matches!(subject, Subject::Bucket(_)));
-                held.is_outranked = may_get_offer || identities(site) != identities(root);
+                held.versions.clear();
+                held.is_outranked = may_get_offer || is_behind(site, root);
             }
             if core::mem::replace(&mut held.checked, site.last_order()) != site.last_order() {
                 self.check_group(site, &mut held).map_err(|reason| format!("group {} {reason}", site.group))?;
@@ -267,6 +273,21 @@ impl Rows {
             self.held.insert(site.group, held);
         }
         Ok(())
+    }
+
+    fn note_generation(&mut self, site: &Site) {
+        let floor = site.standing().freshness.and_then(|freshness| freshness.floor);
+        self.held.entry(site.group).or_default().generation = floor.and_then(|floor| floor.generation);
+    }
+
+    /// The lifecycle rules of a skipped group join the settings that a client has changed meanwhile. No client has written the
+    /// row that results.
+    fn record_combinations(&mut self, root: &Site) {
+        let is_changed = |subject: &Subject| matches!(subject, Subject::Bucket(_)) && self.changed.contains(subject);
+        for (id, value) in values(root).into_iter().filter(|(id, _)| is_changed(&id.0)) {
+            let history = self.history.entry(id).or_default();
+            history.extend((history.last() != Some(&value)).then_some(value));
+        }
     }
 
     fn check_group(&mut self, site: &Site, held: &mut Held) -> Checked {
@@ -334,8 +355,10 @@ pub(super) fn values(site: &Site) -> Values {
     values
 }
 
-fn identities(site: &Site) -> Values {
-    values(site).into_iter().filter(|((subject, _), _)| !matches!(subject, Subject::Bucket(_))).collect()
+/// Whether a group has another value than the root for a subject that both have.
+fn is_behind(site: &Site, root: &Site) -> bool {
+    let sent = values(root);
+    values(site).iter().any(|(id, own)| sent.get(id).is_some_and(|sent| sent != own))
 }
 
 /// The subject of a deletion that also succeeds if there is nothing to delete.

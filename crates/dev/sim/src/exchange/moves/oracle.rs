@@ -51,6 +51,8 @@ struct Past {
     restored_floors: BTreeMap<GroupId, usize>,
     /// An administrator has adopted a copy, which must be whole as of some earlier time.
     is_adopted: bool,
+    /// What writes have made of an old copy while the key's owner was skipped. Only an adoption may serve these again.
+    set_aside: Vec<Seen>,
 }
 
 pub(super) struct Oracle {
@@ -81,6 +83,11 @@ impl Oracle {
         if !serves(site, key) && held.is_some_and(|held| held.is_ahead && held.holds(Route::hash(key))) {
             self.keys.entry(key).or_default().states.push(seen(site, key));
         }
+    }
+
+    /// Notes a write to a group that does not know that the key has moved.
+    pub(super) fn record_old_copy(&mut self, site: &Site, key: &'static str) {
+        self.keys.entry(key).or_default().set_aside.push(seen(site, key));
     }
 
     /// Versions and events are sorted by their order keys.
@@ -197,8 +204,9 @@ impl Oracle {
                 && read(groups::route(&site.state, BUCKET)).is_some_and(|route| route.is_sharded())
                 && (&past.states[last].versions, &past.states[last].parts) == (&seen.versions, &seen.parts);
             // An erasure also changes the snapshots in a copy, while nobody serves it.
-            let is_adopted = core::mem::take(&mut past.is_adopted)
-                && past.states.iter().any(|state| (&state.versions, &state.parts) == (&seen.versions, &seen.parts));
+            let is_same = |state: &Seen| (&state.versions, &state.parts) == (&seen.versions, &seen.parts);
+            let is_adopted =
+                core::mem::take(&mut past.is_adopted) && past.states.iter().chain(&past.set_aside).any(is_same);
             if !past.states[past.floor.take().unwrap_or(last)..].contains(&seen) && !is_adopted && !is_split {
                 return Err(format!(
                     "{key} in group {} {CHANGED}: {seen:?} instead of {:?}",

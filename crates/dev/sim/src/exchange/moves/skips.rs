@@ -12,7 +12,6 @@ use types::{GroupId, Op, Outcome};
 
 use super::super::check::{Checked, WITHDRAWN_RULE};
 use super::super::clients::{LOCATIONS, put};
-use super::super::rows;
 use super::super::site::{GROUPS, read};
 use super::super::world::done;
 use super::World;
@@ -37,6 +36,7 @@ impl World {
             if let Some(group) = old_owner.filter(|_| serves(self.sites.of(skipped), key))
                 && matches!(self.sites.of_mut(group).execute(put(BUCKET.to_owned(), key)), Outcome::Written(_))
             {
+                self.oracle.record_old_copy(self.sites.of(group), key);
                 self.log.count("old copy written");
             }
             self.rows.change(self.sites.root_mut(), &[BUCKET]);
@@ -72,10 +72,7 @@ impl World {
         self.rows.skip(self.sites.of(target), false);
         self.network.sync(&mut self.sites, source, &mut self.log);
         self.configure(BucketChange::InlineLimit(Some(1024)));
-        // The root combines its own settings with the target's rules, which gives a row that no client has written.
-        let before = rows::values(self.sites.root());
         self.exchange();
-        self.rows.record(&before, self.sites.root_mut());
         if read(query::lifecycle(&self.sites.of(target).state, BUCKET)).is_some() {
             return Err(format!("the skipped group {WITHDRAWN_RULE}"));
         }
