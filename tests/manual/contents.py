@@ -38,7 +38,8 @@ def add_key(machines: Machines, name: str, *flags: str) -> tuple[str, str]:
 
 
 def back_up(machines: Machines) -> None:
-    """Schedules backups as the production guide does, waits for one, and writes the recovery kit."""
+    """Schedules backups as the production guide does, writes the recovery kit, and waits for a backup."""
     machines.retry("backup", "schedule", "set", "--to", machines.directory / "repository", "--shared-directory", "--every", "1d")
-    machines.run("backup", "schedule", "run", "--wait")
+    # Writing a kit starts a backup, which must not run into the scenario's fault.
     machines.run("kit", "write", KIT)
+    machines.run("backup", "schedule", "run", "--wait")
