@@ -10,7 +10,8 @@ use frontend::ForwardedRequests;
 use node::clock::poll_pause;
 use node::{DRILL_DIRECTORY, Node, OperateError};
 use tokio::net::TcpListener;
-use types::backups::{NOTE_LEN_MAX, PRINCIPAL, RunResult, Schedule, ScheduleChange, Task};
+use types::GroupId;
+use types::backups::{NOTE_LEN_MAX, PRINCIPAL, Repositories, RunResult, Schedule, ScheduleChange, Task};
 use types::state::ReadError;
 
 use super::assignment::{Assignment, BackupWork, DrillWork, Target, Verdict, Work, Worker};
@@ -22,6 +23,8 @@ const ABSENT_POLLS_MAX: u32 = 10;
 /// A drill may use as much memory as its member, and at least this.
 const DRILL_MEMORY_LEN_MIN: u64 = 512 << 20;
 const OWN_BUCKET: &str = "the repository is a bucket of this cluster, and would be lost with it; name another store";
+const SAME_NAME: &str = "another group of this cluster has a bucket with the repository's name, so the backups might \
+                         be lost with the cluster; use another store, or a bucket with another name";
 
 pub(super) struct Job {
     node: Node,
@@ -152,6 +155,9 @@ impl Job {
             let work = Work::Drill(self.drill(schedule, base)?);
             return Ok((self.worker.0)(Assignment { target, work }).await);
         }
+        if self.may_be_in_another_group(&schedule.repositories).map_err(|error| error.to_string())? {
+            return Err(SAME_NAME.to_owned());
+        }
         // Each retry would store the files of the earlier attempts again.
         if let Some(id) = row.backup.last.as_ref().and_then(|run| run.result.backup.clone())
             && Box::pin(self.stores_manifest(&schedule.repositories.root, &id)).await
@@ -198,6 +204,14 @@ impl Job {
         let Some((bucket, key)) = path.split_once('/') else { return false };
         self.node.catch_up(bucket, key).await.is_ok()
             && query::object(&self.node.read(), bucket, key, None).is_ok_and(|manifest| manifest.is_some())
+    }
+
+    /// Whether the repository could be a bucket in which [`Job::stores_manifest`] cannot look.
+    fn may_be_in_another_group(&self, repositories: &Repositories) -> Result<bool, ReadError> {
+        let path = repositories.root.strip_prefix("s3://").filter(|_| repositories.endpoint.is_some());
+        let Some(bucket) = path.and_then(|path| path.split('/').next()) else { return Ok(false) };
+        let row = query::bucket(&self.node.read(), bucket)?;
+        Ok(row.is_some_and(|row| row.route().is_some_and(|route| route.groups() != [GroupId::ROOT])))
     }
 
     /// The first backup after a restore or a rescue expects to find later ones of its source. A rival counts as stopped once it

@@ -62,3 +62,13 @@ async fn the_newest_part_of_a_group_stays_after_a_restore_of_an_older_one() {
     parts.sort();
     assert_eq!(parts, [newer, newest]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_scheduled_backup_goes_to_a_bucket_that_another_group_may_hold() {
+    let cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    let store = format!("--store-endpoint {} --store-credentials root-1-keys/credentials", cluster.endpoint("root-1"));
+    cluster
+        .json("root-1", &words(&format!("backup schedule set --to s3://placed/main --every 1d --skip-check {store}")));
+    let refused = cluster.run("root-1", &words("backup schedule run --wait"));
+    assert!(refused.code == 1 && format!("{refused:?}").contains("a bucket with the repository's name"), "{refused:?}");
+}
