@@ -36,6 +36,7 @@ pub mod mesh;
 pub mod moves;
 pub mod objects;
 pub mod plan;
+pub mod replication;
 pub mod seal;
 pub mod snapshots;
 pub mod status;
