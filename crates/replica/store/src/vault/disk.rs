@@ -257,7 +257,7 @@ impl Disk {
         if had_fault || self.health.lock().probed_at.is_none_or(|at| at.elapsed() >= PROBE_EVERY) {
             match probe(&self.path) {
                 Err(error) if !crate::disk::is_full(&error) => {
-                    return Err((DiskCondition::Failing, format!("a test write failed: {error}")));
+                    return Err((DiskCondition::Failing, format!("a test write failed: {}", with_advice(&error))));
                 }
                 Err(_) => self.usage.lock().refused(),
                 Ok(()) => {}
@@ -299,10 +299,32 @@ impl Disk {
     }
 }
 
+/// Two errors come from the host's set-up more often than from the device, and must not make an operator replace it.
+pub(super) fn with_advice(error: &io::Error) -> String {
+    let advice = match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => "check the mount, and a systemd service's `ReadWritePaths=`",
+        io::ErrorKind::PermissionDenied => "make the node's user the owner of the directory",
+        _ => return error.to_string(),
+    };
+    format!("{error}; {advice}; see docs/disks.md#add-a-disk")
+}
+
 fn probe(path: &Path) -> io::Result<()> {
     let file = path.join(VAULT).join(PROBE);
     let mut open = File::create(&file)?;
     io::Write::write_all(&mut open, b"entangle\n")?;
     open.sync_all()?;
     fs::remove_file(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_of_the_set_up_get_advice() {
+        assert!(with_advice(&io::ErrorKind::ReadOnlyFilesystem.into()).contains("ReadWritePaths="));
+        assert!(with_advice(&io::ErrorKind::PermissionDenied.into()).contains("the owner"));
+        assert_eq!(with_advice(&io::Error::other("a bad sector")), "a bad sector");
+    }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::calls::Call;
-use super::disk::{Disk, IN_USE, VAULT};
+use super::disk::{Disk, IN_USE, VAULT, with_advice};
 use super::registry::{DiskId, Entry, Registry, Role};
 use super::status::{DiskStatus, DrainStatus};
 use super::volume::Volume;
@@ -207,7 +207,7 @@ impl Vault {
         let disk = self.volumes.new_disk(path, &known, id);
         run(&disk, move |disk, call| {
             if creates {
-                fs::create_dir_all(&disk.path).map_err(|error| unusable(&disk.path, &error))?;
+                fs::create_dir_all(&disk.path).map_err(|error| unusable(&disk.path, &with_advice(&error)))?;
                 disk.path.parent().map_or(Ok(()), prepare::sync).map_err(|error| unusable(&disk.path, &error))?;
             }
             check_no_foreign_bodies(&disk.path, &data, call)?;
@@ -285,7 +285,7 @@ fn run(
 /// Marks a directory as a disk of this node, and checks it. The marker is written last.
 fn initialize(disk: &Disk, registry: &Registry, data_vault: &Path, call: &Call) -> Result<(), DiskError> {
     let (path, folder) = (&disk.path, disk.path.join(VAULT));
-    let failed = |error: io::Error| unusable(path, &error);
+    let failed = |error: io::Error| unusable(path, &with_advice(&error));
     if !fs::metadata(path).map_err(failed)?.is_dir() {
         return Err(unusable(path, &"it is not a directory"));
     }
