@@ -81,6 +81,7 @@ fn status_fits_a_screen_and_begins_with_the_problems() {
             is_first && fits(ended) && ended.out.starts_with("Cluster degraded")
         })
     });
+    assert!(says(&degraded, "run `entangle up` on a member"), "{degraded:?}");
     assert!(says(&degraded, "--name third --region rome") && !says(&degraded, "replace third"), "{degraded:?}");
     blocking(|| {
         run(&place, &first, "cluster status --check").provided(|ended| {

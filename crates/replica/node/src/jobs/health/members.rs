@@ -28,7 +28,7 @@ pub(super) fn problems(facts: &Facts, group: &Group, scope: &str) -> Vec<Problem
                 runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable, and r{new} has joined under its name (that node takes its place after copying the state; its log says what it waits for)"))
             } else {
                 let region = facts.holders.sites.region(*member);
-                runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable (start it; if its host is lost, run `entangle cluster token --member` on a member of its group, and `entangle serve --join TOKEN --name {name} --region {region} --mesh-advertise HOST:PORT` on a new host)"))
+                runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable (start it; if its host is lost, run `entangle up` on a member for the new host's command; without a cluster file, run `entangle cluster token --member` on a member of its group, and `entangle serve --join TOKEN --name {name} --region {region} --mesh-advertise HOST:PORT` on a new host)"))
             });
             continue;
         };
