@@ -12,6 +12,8 @@ use crate::console::{Console, Report, columns};
 use crate::exit::Failure;
 use crate::logs;
 use crate::remote::trust;
+use crate::settings::cluster_file::host_of;
+use crate::settings::host::local_url;
 use crate::settings::{Environment, Settings, minio, root_key};
 use crate::signals::Shutdown;
 
@@ -310,6 +312,14 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// The URL of the S3 port.
 pub(super) fn endpoint(settings: &Settings, listening: SocketAddr) -> String {
+    // The domain of a cluster file is usually a load balancer, which does not listen on this port.
+    if settings.cluster_file.is_some()
+        && settings.has_s3_tls()
+        && listening.ip().is_unspecified()
+        && let Some(address) = &settings.mesh_advertise
+    {
+        return local_url(true, Some(host_of(address)), listening);
+    }
     url(settings.has_s3_tls(), settings.domains.first().map_or("localhost", String::as_str), listening)
 }
 
@@ -353,6 +363,7 @@ mod tests {
 
     use super::*;
     use crate::console::Style;
+    use crate::settings::cluster_file::ClusterFile;
     use crate::settings::{Layer, TlsFiles};
 
     fn settings() -> Settings {
@@ -394,6 +405,10 @@ mod tests {
         assert_eq!(endpoint(&settings, at("127.0.0.1:9000")), "https://localhost:9000");
         settings.domains = vec!["s3.example.org".to_owned()];
         assert_eq!(endpoint(&settings, at("0.0.0.0:9000")), "https://s3.example.org:9000");
+        let file = "tls = 'private-ca'\n[members]\nnode-1 = { region = 'london', address = 'node-1.example.org' }\n";
+        settings.cluster_file = Some(ClusterFile::from_text(file, Path::new("/etc/entangle/entangle.toml")).unwrap());
+        settings.mesh_advertise = Some("node-1.example.org:9700".to_owned());
+        assert_eq!(endpoint(&settings, at("0.0.0.0:9000")), "https://node-1.example.org:9000");
     }
 
     #[test]
