@@ -111,6 +111,7 @@ test("with a cluster file, the clients use its endpoint and trust the downloaded
   }
   const both = `${await copy(page, "AWS CLI")} >/dev/null\n${await copy(page, "rclone")}`;
   expect(await run("bash", both)).toContain("photos");
+  expect(JSON.parse(await run("dash", "rclone config dump")).entangle["override.ca_cert"]).toMatch(/^\/.*-ca\.pem$/);
 
   await page.getByLabel("certificate is from this CA").uncheck();
   await expect(run("python3", await copy(page, "boto3"))).rejects.toThrow("CERTIFICATE_VERIFY_FAILED");

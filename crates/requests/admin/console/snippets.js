@@ -42,13 +42,15 @@ const awsCli = ({ endpoint, region, accessKey, secretKey, bucket, prefix, ca }) 
 
 /**
  * Without `no_check_bucket`, rclone sends CreateBucket before an upload, which a `write` grant does not allow. Debian 12's
- * rclone refuses to start while `AWS_CA_BUNDLE` is set.
+ * rclone refuses to start while `AWS_CA_BUNDLE` is set. It also ignores `override.ca_cert`, with which newer releases
+ * trust the CA in every shell.
  * @param {Connection} connection
  */
 const rclone = ({ endpoint, region, accessKey, secretKey, bucket, prefix, ca }) =>
   lines(
     "rclone config create entangle s3 provider=Other no_check_bucket=true \\",
     `  endpoint=${shell(endpoint)} region=${shell(region)} \\`,
+    ca && `  override.ca_cert="$PWD"/${shell(ca)} \\`,
     `  access_key_id=${shell(accessKey)} secret_access_key=${shell(secretKey)} >/dev/null`,
     ca && "unset AWS_CA_BUNDLE",
     ca && `export RCLONE_CA_CERT="$PWD"/${shell(ca)}`,
