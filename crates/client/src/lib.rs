@@ -22,6 +22,7 @@ mod moves;
 mod multipart;
 mod native;
 mod operate;
+mod replication;
 mod request;
 mod s3;
 mod seal;

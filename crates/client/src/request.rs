@@ -135,8 +135,18 @@ struct Inner {
 impl Client {
     /// Reads the certificates to trust; connects only when something is asked.
     pub fn new(options: Options) -> Result<Self, Error> {
-        let Options { endpoint, credentials, region, ca, timeout } = options;
-        let tls = if endpoint.is_https() { Some(tls::client_config(ca.as_deref())?) } else { None };
+        let tls = options.endpoint.is_https().then(|| tls::client_config(options.ca.as_deref())).transpose()?;
+        Self::with_tls(options, tls)
+    }
+
+    /// Like [`Client::new`], but trusts the certificates in the text `pem` instead of [`Options::ca`].
+    pub fn with_certificates(options: Options, pem: &str) -> Result<Self, Error> {
+        let tls = options.endpoint.is_https().then(|| tls::config_of_pem(pem)).transpose()?;
+        Self::with_tls(options, tls)
+    }
+
+    fn with_tls(options: Options, tls: Option<Arc<rustls::ClientConfig>>) -> Result<Self, Error> {
+        let Options { endpoint, credentials, region, timeout, .. } = options;
         let token = credentials.as_ref().and_then(Credentials::session_token).map(HeaderValue::from_str);
         let mut session_token = token.transpose().map_err(|error| Error::Malformed(error.to_string()))?;
         session_token.iter_mut().for_each(|token| token.set_sensitive(true));

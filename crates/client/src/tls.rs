@@ -18,6 +18,17 @@ pub fn client_config(ca: Option<&Path>) -> Result<Arc<ClientConfig>, Error> {
         Some(path) => roots_of_file(path)?,
         None => system_roots()?,
     };
+    config_with(roots)
+}
+
+/// The same for the text of a PEM file.
+pub(crate) fn config_of_pem(pem: &str) -> Result<Arc<ClientConfig>, Error> {
+    let error = |reason: String| Error::Certificates { path: PathBuf::from("the CA"), reason };
+    let certificates = files::pem::certificates(pem).map_err(|source| error(source.to_string()))?;
+    config_with(roots_of(certificates).map_err(error)?)
+}
+
+fn config_with(roots: RootCertStore) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -30,9 +41,13 @@ pub fn client_config(ca: Option<&Path>) -> Result<Arc<ClientConfig>, Error> {
 
 fn roots_of_file(path: &Path) -> Result<RootCertStore, Error> {
     let error = |reason: String| Error::Certificates { path: path.to_owned(), reason };
+    roots_of(files::pem::read_certificates(path).map_err(|source| error(source.to_string()))?).map_err(error)
+}
+
+fn roots_of(certificates: Vec<Vec<u8>>) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for certificate in files::pem::read_certificates(path).map_err(|source| error(source.to_string()))? {
-        roots.add(CertificateDer::from(certificate)).map_err(|source| error(source.to_string()))?;
+    for certificate in certificates {
+        roots.add(CertificateDer::from(certificate)).map_err(|source| source.to_string())?;
     }
     Ok(roots)
 }

@@ -24,6 +24,7 @@ mod moves;
 pub(crate) mod plan;
 #[cfg(test)]
 mod reference;
+mod replication;
 mod seal;
 mod serve;
 pub(crate) mod snapshot;
@@ -67,6 +68,9 @@ pub(crate) use identity::{
 pub(crate) use kms_keys::KmsCommand;
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
 pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
+pub(crate) use replication::{
+    CopyArgs, ReplicationAddArgs, ReplicationCheckArgs, ReplicationCommand, ReplicationResyncArgs, TargetStoreArgs,
+};
 pub(crate) use seal::{SealCommand, SealMembersArgs};
 pub(crate) use serve::ServeArgs;
 pub(crate) use storage::{
@@ -159,7 +163,10 @@ pub(crate) enum Command {
         interrupted, prints the position from which to resume."
     )]
     Watch(WatchArgs),
-    /// Manage the targets of bucket notifications: webhooks and NATS JetStream
+    /// Keep a plain copy of a bucket in another S3 store
+    #[command(subcommand)]
+    Replication(ReplicationCommand),
+    /// Manage the targets of notifications and replication: webhooks, NATS JetStream and S3 stores
     #[command(subcommand)]
     Target(TargetCommand),
     /// Fetch and verify receipts

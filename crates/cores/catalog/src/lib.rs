@@ -26,6 +26,7 @@ mod logic;
 pub mod notify;
 mod ops;
 pub mod query;
+pub mod replication;
 mod retry;
 pub mod rows;
 #[doc(hidden)]

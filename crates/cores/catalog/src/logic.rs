@@ -65,6 +65,10 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_BATCHED_DELETES;
         }
         Op::Batch(_) => return LOGIC_WITH_BATCHES,
+        Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Replication(_), .. }) => {
+            return LOGIC_WITH_REPLICATION;
+        }
+        Op::Notify(op) if op.concerns_store() => return LOGIC_WITH_REPLICATION,
         Op::Notify(_)
         | Op::ConfigureBucket(ConfigureBucket {
             change: BucketChange::Notifications(_) | BucketChange::Document(DocumentKind::Website, _),

@@ -22,6 +22,7 @@ pub(crate) mod notify;
 pub(crate) mod object;
 pub(crate) mod operate;
 mod outbox;
+pub(crate) mod replication;
 mod retained;
 mod routes;
 pub(crate) mod standing;

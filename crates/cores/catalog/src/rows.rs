@@ -23,6 +23,7 @@ mod moves;
 pub(crate) mod notify;
 mod object;
 mod recovery;
+pub(crate) mod replication;
 mod schedule;
 mod storage;
 

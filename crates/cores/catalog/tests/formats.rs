@@ -401,7 +401,13 @@ fn notification(vector: &str) -> Op {
     let (name, cursor) = ("hook".to_owned(), notify::Cursor { index: 5, timestamp: Timestamp(7) });
     Op::Notify(Box::new(match vector {
         "put-target" => {
-            let target = notify::Target { name, address: "http://a".into(), buckets: vec![], sealed: "sealed".into() };
+            let target = notify::Target {
+                name,
+                address: "http://a".into(),
+                buckets: vec![],
+                sealed: "sealed".into(),
+                store: None,
+            };
             Notify::PutTarget { target, start: cursor, replaces: false }
         }
         "advance-target" => Notify::Advance(name, notify::Progress { cursor, delivered: 2, ..Default::default() }),

@@ -8,8 +8,8 @@ use crate::command::VersionSelector;
 use crate::import::{ImportChange, Imported};
 use crate::kms::{Envelope, Scope};
 use crate::lifecycle::Lifecycle;
-use crate::notify;
 use crate::object::{Checksum, Salt, cbor_bytes};
+use crate::{notify, replication};
 
 /// Whether a field says nothing: then it is left out at the end of a record.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -259,6 +259,9 @@ pub enum BucketChange {
     /// As `Encrypted(true)`, and new objects get this KMS key unless their request says otherwise. From cluster version 8 on.
     #[n(210)]
     KmsKey(#[n(0)] String),
+    /// Sets the rules for copies in other stores, or removes them. From cluster version 9 on.
+    #[n(220)]
+    Replication(#[n(0)] Option<replication::Configuration>),
 }
 
 /// A bucket setting that has no effect here. It is stored because tools such as Terraform compare what they read with what they wrote.
@@ -306,7 +309,7 @@ impl BucketChange {
         match self {
             Self::Document(kind, _) => matches!(kind, DocumentKind::Policy | DocumentKind::PublicAccessBlock),
             Self::Acl(_) | Self::Ownership(_) | Self::Quota(_) => true,
-            Self::InlineLimit(_) | Self::IgnoreLeadingSlash(_) | Self::KmsKey(_) => false,
+            Self::InlineLimit(_) | Self::IgnoreLeadingSlash(_) | Self::KmsKey(_) | Self::Replication(_) => false,
             Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) | Self::Inert(..) | Self::Notifications(_) => false,
         }
     }

@@ -24,6 +24,7 @@ pub mod notify;
 pub mod object;
 pub mod order;
 pub mod outcome;
+pub mod replication;
 pub mod shared_bytes;
 pub mod sign;
 pub mod slot;

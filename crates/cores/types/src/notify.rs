@@ -4,6 +4,7 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::object::cbor_bytes;
+use crate::replication::{Replicate, Store};
 use crate::{Slot, SlotSet, Timestamp};
 
 /// Targets of a cluster.
@@ -52,10 +53,13 @@ pub enum Notify {
     /// `*` Forgets the replaced rules of this bucket whose events are all delivered.
     #[n(3)]
     Prune(#[n(0)] String),
+    /// Changes the progress of a bucket's copy in a store. From cluster version 9 on.
+    #[n(4)]
+    Replicate(#[n(0)] Replicate),
 }
 
 impl Notify {
-    /// The key whose slot orders [`Notify::Advance`]. Its bucket is empty, so no object has it.
+    /// The key whose slot orders [`Notify::Advance`] and [`Notify::Replicate`]. Its bucket is empty, so no object has it.
     pub const KEY: &'static str = "notifications";
 
     /// Progress is recorded often, so it touches one slot and delays neither other writes nor leased reads.
@@ -67,11 +71,17 @@ impl Notify {
     /// Whether the command touches every slot.
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        !matches!(self, Self::Advance(..))
+        !matches!(self, Self::Advance(..) | Self::Replicate(_))
+    }
+
+    /// Whether it defines a store, or is about a copy in one.
+    #[must_use]
+    pub fn concerns_store(&self) -> bool {
+        matches!(self, Self::Replicate(_) | Self::PutTarget { target: Target { store: Some(_), .. }, .. })
     }
 }
 
-/// A receiver of events, which an administrator has defined.
+/// A receiver of events or of copies, which an administrator has defined.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Target {
     /// The name that rules use.
@@ -86,6 +96,9 @@ pub struct Target {
     /// Its URL and credentials, sealed with the cluster key.
     #[cbor(n(3), with = "cbor_bytes")]
     pub sealed: Bytes,
+    /// Present if it is an S3 store, which gets objects and no events. From cluster version 9 on.
+    #[n(4)]
+    pub store: Option<Box<Store>>,
 }
 
 impl Target {
@@ -93,6 +106,30 @@ impl Target {
     #[must_use]
     pub fn accepts(&self, bucket: &str) -> bool {
         self.buckets.is_empty() || self.buckets.iter().any(|accepted| accepted == bucket)
+    }
+
+    /// For a store: the name of the bucket there that holds the copy of `bucket`.
+    #[must_use]
+    pub fn bucket_for<'a>(&'a self, bucket: &'a str) -> &'a str {
+        self.store.as_ref().and_then(|store| store.bucket.as_deref()).unwrap_or(bucket)
+    }
+
+    /// The URL of that bucket.
+    #[must_use]
+    pub fn destination(&self, bucket: &str) -> String {
+        format!("{}/{}", self.address, self.bucket_for(bucket))
+    }
+
+    /// Refuses a store that is not known to be in one of the regions of a strict location.
+    pub fn expect_inside(&self, location: &str, regions: &[String]) -> Result<(), String> {
+        if self.store.as_ref().and_then(|store| store.region.as_ref()).is_some_and(|region| regions.contains(region)) {
+            return Ok(());
+        }
+        Err(format!(
+            "the bucket is in the strict location {location}, and the target {} is not in one of its regions; an \
+             administrator states the region with --store-region",
+            self.name
+        ))
     }
 }
 

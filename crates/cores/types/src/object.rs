@@ -1,5 +1,7 @@
 //! What is known of an object: metadata, checksums, and where its bytes are.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
@@ -304,5 +306,35 @@ impl Metadata {
             &self.website_redirect,
         ];
         values.into_iter().flatten()
+    }
+}
+
+/// Text as encoded words (RFC 2047), in which AWS returns user metadata that is not printable ASCII.
+#[must_use]
+pub fn encoded_words(mut text: &str) -> String {
+    /// The most text for a word of 75 characters.
+    const WORD_TEXT_LEN: usize = 45;
+    /// Text up to this length stays in one word, which its padding makes one character too long.
+    const SINGLE_TEXT_LEN: usize = 47;
+    let len_max = if text.len() <= SINGLE_TEXT_LEN { SINGLE_TEXT_LEN } else { WORD_TEXT_LEN };
+    let mut words = Vec::new();
+    while !text.is_empty() {
+        let (word, rest) = text.split_at(text.floor_char_boundary(len_max));
+        words.push(format!("=?UTF-8?B?{}?=", BASE64.encode(word)));
+        text = rest;
+    }
+    words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_text_is_split_into_words_between_characters() {
+        assert_eq!(encoded_words("Grüße"), "=?UTF-8?B?R3LDvMOfZQ==?=");
+        let word = |count: usize| format!("=?UTF-8?B?{}?=", BASE64.encode("ü".repeat(count)));
+        assert_eq!(encoded_words(&"ü".repeat(23)), word(23));
+        assert_eq!(encoded_words(&"ü".repeat(50)), [word(22), word(22), word(6)].join(" "));
     }
 }

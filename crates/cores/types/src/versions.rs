@@ -210,3 +210,5 @@ pub const LOGIC_WITH_ROOT_RECOVERY: u32 = 9;
 pub const LOGIC_WITH_FORGOTTEN_NODES: u32 = 9;
 /// The cluster version in which the root has a [backup schedule](crate::backups), and members accept the credentials of its runs.
 pub const LOGIC_WITH_BACKUP_SCHEDULES: u32 = 9;
+/// The cluster version in which a bucket can be [copied to another store](crate::replication).
+pub const LOGIC_WITH_REPLICATION: u32 = 9;

@@ -7,7 +7,7 @@ use super::Cli;
 /// Each heading with its commands.
 const SECTIONS: [(&str, &[&str]); 8] = [
     ("Servers", &["serve", "up", "gateway", "demo"]),
-    ("Buckets and objects", &["bucket", "snapshot", "watch", "target", "erase"]),
+    ("Buckets and objects", &["bucket", "snapshot", "replication", "watch", "target", "erase"]),
     ("Access", &["login", "logout", "ca", "keys", "roles", "kms"]),
     ("Cluster", &["status", "doctor", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
     ("Storage", &["disk", "vault", "scrub", "seal"]),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{ClusterNodesArgs, RemoteArgs};
+use super::{ClusterNodesArgs, RemoteArgs, TargetStoreArgs};
 use crate::bucket_path;
 
 /// `entangle target …`
@@ -15,7 +15,9 @@ pub(crate) enum TargetCommand {
     /// Define a webhook or a NATS JetStream subject to which buckets can send events
     #[command(visible_alias = "create")]
     Add(Box<TargetAddArgs>),
-    /// Send a test event from the node, and wait for the target to confirm it
+    /// Define an S3 store to which the replication rules of buckets can copy
+    AddStore(Box<TargetAddStoreArgs>),
+    /// Send a test event and wait for its confirmation, or check that a store can be listed and written
     Test(TargetArgs),
     /// Drop all events that wait for a target
     Skip(TargetSkipArgs),
@@ -70,6 +72,20 @@ pub(crate) struct TargetAddArgs {
     /// Replace all settings of an existing target, and keep the events that wait for it
     #[arg(long)]
     pub(crate) replace: bool,
+}
+
+/// `entangle target add-store`
+#[derive(Args, Debug)]
+pub(crate) struct TargetAddStoreArgs {
+    #[command(flatten)]
+    pub(crate) target: TargetArgs,
+    /// `https://HOST/BUCKET` for the copy of one bucket, or `https://HOST` if each copy has the name of its source
+    pub(crate) url: String,
+    /// Bucket that may use the target; may be repeated
+    #[arg(long, value_name = "NAME", required = true, value_parser = bucket_path::parse_name)]
+    pub(crate) bucket: Vec<String>,
+    #[command(flatten)]
+    pub(crate) store: TargetStoreArgs,
 }
 
 /// `entangle target skip`

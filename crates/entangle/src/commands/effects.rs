@@ -4,7 +4,7 @@
 //! less exact, because a key may have the right to make a change without the right to read what it affects.
 //!
 //! Some commands ask by themselves, because the question depends on their first steps: `bucket delete`, `bucket split`,
-//! `keys add`, `group remove --lost`, `ledger retention`, `snapshot rollback` and `target skip`.
+//! `keys add`, `group remove --lost`, `ledger retention`, `replication resync`, `snapshot rollback` and `target skip`.
 
 use std::time::Duration;
 
@@ -245,7 +245,7 @@ fn of_stored_data(command: &Command) -> Option<Effect> {
             format!("Remove the vault {}?", args.name),
         ),
         Command::Target(TargetCommand::Remove(args)) if args.force => Effect::new(
-            "The events that wait for the target are dropped, and are never sent.",
+            "The events or objects that wait for the target are dropped, and are never sent.",
             format!("Remove the target {}?", args.target.name),
         ),
         Command::Scrub(args) if args.accept_loss => Effect::new(

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::objects::{Erase, Erasure};
+use api::replication::StartedErasure;
 use client::{Error, List, Parsed, Request};
 use http::Method;
 use types::{GroupId, OrderKey};
@@ -27,6 +28,7 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
     let mistake = find_mistake(&remote, &request).await;
     let (erasure, others) = (first.erasure.clone(), first.others.clone().unwrap_or_default());
     let forks = first.forks.clone().unwrap_or_default();
+    let stores = Parsed::<StartedErasure>::from_json(first.clone().into_json())?.into_inner().targets;
     let standing = wait(&remote, first, args, console).await?;
     let (is_final, waiting) = (standing.r#final, waits_for(&standing));
     let (mut entries, mut json) = (standing.entries.unwrap_or_default(), standing.into_json());
@@ -63,6 +65,13 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
     }
     if !forks.is_empty() {
         json["forks"] = forks.into();
+    }
+    for store in &stores {
+        let (name, copy) = (escaped(&store.name), escaped(&format!("{}/{key}", store.destination)));
+        text += &format!("\nThe replication target {name} may hold the object. Delete all its versions there: {copy}");
+    }
+    if !stores.is_empty() {
+        json["targets"] = serde_json::json!(stores);
     }
     let exit = if is_final && entries == 0 && matches!(mistake, Ok(Some(_))) { Exit::NotFound } else { Exit::Done };
     let unknown = |failure| Some(format!("It is unknown whether objects remain below that name: {failure}."));

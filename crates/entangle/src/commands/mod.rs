@@ -53,6 +53,7 @@ mod race;
 mod receipt;
 mod recover_key;
 mod release;
+mod replication;
 mod rescue;
 mod restore;
 mod restore_bucket;
@@ -139,6 +140,7 @@ pub(crate) async fn run(
         Command::Autopilot(command) => Box::pin(autopilot::run(&command, console, environment)).await,
         Command::Kme(args) => Box::pin(kme::run(&args, console, environment)).await,
         Command::Watch(args) => Box::pin(watch::run(&args, console, environment)).await,
+        Command::Replication(command) => Box::pin(replication::run(&command, console, environment)).await,
         Command::Target(command) => Box::pin(targets::run(&command, console, environment)).await,
         Command::Witness(args) => Box::pin(witness::run(&args, console, environment)).await,
         Command::Receipt(ReceiptCommand::Get(args)) => receipt::run_get(&args, environment).await,

@@ -22,6 +22,8 @@ use crate::when;
 
 /// A node that has just sent its status reads the permit from its own state.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The node waits a few seconds for each group that does not respond.
+const COPIES_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
@@ -50,7 +52,8 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
         let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
         text += &Box::pin(super::moves::describe_status(&root, console.style)).await;
     }
-    let json = json!({ "endpoint": extras.endpoint, "status": document });
+    let mut json = json!({ "endpoint": extras.endpoint, "status": document });
+    text += &Box::pin(describe_copies(&remote, &mut json, console.style)).await;
     let mut report = Report { exit: exit(status, args.check), json, text };
     if status.mesh.as_ref().and_then(|mesh| mesh.gateways.as_ref()).is_some_and(|all| !all.is_empty()) {
         Box::pin(super::gateway_status::add_to_status(&remote, &mut report)).await;
@@ -138,6 +141,23 @@ async fn describe_permit(remote: &Remote, status: &Status) -> Option<String> {
     match tokio::time::timeout(PERMIT_TIMEOUT, node.client.api().members()).await {
         Ok(Ok(members)) => operate::describe_permit(&members, status.groups.as_ref().map(|group| group.name.as_str())),
         _ => Some("it is unknown whether a member holds the permit; see `entangle cluster nodes`".to_owned()),
+    }
+}
+
+/// The copies of buckets in other stores, which `json` gets too.
+async fn describe_copies(remote: &Remote, json: &mut Value, style: Style) -> String {
+    let Ok(remote) = remote.without_group(COPIES_TIMEOUT) else { return String::new() };
+    match super::replication::read(&remote).await {
+        Ok(all) if all.copies.is_empty() => String::new(),
+        Ok(all) => {
+            json["replication"] = json!(all.copies);
+            super::replication::describe::copies(&all.copies, false, style)
+        }
+        // A node that is not ready has said so, and may refuse all other routes.
+        Err(_) if json["status"]["ready"] != true => String::new(),
+        Err(failure) => {
+            format!("\n{}\n", style.bad(&format!("It is unknown whether copies in other stores lag: {failure}")))
+        }
     }
 }
 

@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use api::Secret;
+use api::replication::ReplicationChange;
 use api::targets::{EventFormat, NewTarget, Target, TargetChange, TargetName, TargetRemoval, TargetSettings};
 
+use super::replication;
 use crate::cli::{TargetAddArgs, TargetCommand};
 use crate::console::{Align, Console, Report, Style, count, escaped, table};
 use crate::exit::Failure;
@@ -19,12 +21,28 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let (target, change, done) = match command {
         TargetCommand::List(args) => {
-            let targets = Remote::open(&args.remote, environment)?.request(|api| api.targets()).await?;
-            let text = match describe(&targets.targets, console.style) {
+            let remote = Remote::open(&args.remote, environment)?;
+            let (targets, stores) =
+                (remote.request(|api| api.targets()).await?, replication::read(&remote).await?.targets);
+            let text = match describe(&targets.targets, console.style)
+                + &replication::describe::targets(&stores, console.style)
+            {
                 text if text.is_empty() => "There are no targets. Define one with `entangle target add`.".to_owned(),
                 text => text,
             };
-            return Ok(Report::done(targets.into_json(), text));
+            let mut json = targets.into_json();
+            json["stores"] = serde_json::json!(stores);
+            return Ok(Report::done(json, text));
+        }
+        TargetCommand::AddStore(args) => {
+            let new = replication::new_store(&args.target.name, &args.url, args.bucket.clone(), &args.store)?;
+            let (name, change) = (escaped(&args.target.name), ReplicationChange::AddTarget(Box::new(new)));
+            let all =
+                Remote::open(&args.target.remote, environment)?.request(|api| api.change_replication(&change)).await?;
+            let done = format!(
+                "Replication rules can now name arn:aws:s3:::{name}. Check it with `entangle target test {name}`."
+            );
+            return Ok(Report::done(all.into_json(), done));
         }
         TargetCommand::Add(args) => {
             let name = escaped(&args.target.name);
@@ -52,7 +70,12 @@ pub(super) async fn run(
         }
     };
     let targets = Remote::open(&target.remote, environment)?.request(|api| api.change_target(&change)).await?;
-    Ok(Report::done(targets.into_json(), done))
+    // The response lists only the receivers of events.
+    let is_store = matches!(change, TargetChange::Test(_)) && targets.targets.iter().all(|it| it.name != target.name);
+    Ok(Report::done(
+        targets.into_json(),
+        if is_store { "The store can be listed and written.".to_owned() } else { done },
+    ))
 }
 
 /// One row for each target, and below them what is wrong. Empty without targets.

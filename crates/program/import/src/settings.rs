@@ -31,7 +31,7 @@ const WEBSITE: Setting = ("website", "WebsiteConfiguration");
 
 /// Settings that Entangle lacks: the query parameter, the element and text that show that it is in use, and the alternative.
 const UNSUPPORTED: [(&str, &str, &str, &str); 8] = [
-    ("replication", "Rule", "", "the members of a cluster replicate every bucket, but no other store gets a copy"),
+    ("replication", "Rule", "", "set up a copy in another store with `entangle replication add`"),
     ("logging", "LoggingEnabled", "", "use the nodes' access log"),
     ("requestPayment", "Payer", "Requester", "there is no billing"),
     ("accelerate", "Status", "Enabled", "put members or gateways near the clients"),

@@ -114,6 +114,7 @@ impl Server {
         policy::write(&keys, &node.policy())?;
         tasks.spawn(node.run_job("trust-file", move |node| policy::follow(keys.clone(), node)));
         tasks.spawn(events::dispatch(node.clone()));
+        tasks.spawn(replication::dispatch(node.clone()));
         if let Some(worker) = &config.backup_worker {
             backups::start(node, worker, &ports.forwarded(), &mut tasks);
         }

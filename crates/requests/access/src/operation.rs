@@ -28,7 +28,7 @@ impl Operation {
             "DeleteBucketLifecycle" | "PutBucketLifecycleConfiguration" => (PutLifecycleConfiguration, None),
             "DeleteBucketOwnershipControls" | "PutBucketOwnershipControls" => (PutBucketOwnershipControls, None),
             "DeleteBucketPolicy" => (DeleteBucketPolicy, None),
-            "DeleteBucketReplication" => (PutReplicationConfiguration, None),
+            "DeleteBucketReplication" | "PutBucketReplication" => (PutReplicationConfiguration, None),
             "DeleteBucketWebsite" => (DeleteBucketWebsite, None),
             "DeleteBucketTagging" | "PutBucketTagging" => (PutBucketTagging, None),
             "DeleteObject" => (DeleteObject, Some(DeleteObjectVersion)),

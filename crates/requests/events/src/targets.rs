@@ -72,7 +72,7 @@ pub async fn add(node: &Node, principal: &str, new: NewTarget) -> Result<(), Tar
     let address = Sink::new(&new.settings)?.address();
     let settings = Secret::new(json!(new.settings).to_string());
     let sealed = node.seal_secret(&sealed_as(&new.name), &settings);
-    let target = Target { name: new.name, address, buckets: new.buckets, sealed };
+    let target = Target { name: new.name, address, buckets: new.buckets, sealed, store: None };
     change(node, principal, Notify::PutTarget { target, start: ledger_end(node).await?, replaces: new.replace }).await
 }
 

@@ -5,19 +5,18 @@ use access::{RequestContext, reads};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
-    BucketAccelerateStatus, DeleteBucketReplicationInput, DeleteBucketReplicationOutput,
-    GetBucketAccelerateConfigurationInput, GetBucketAccelerateConfigurationOutput,
+    BucketAccelerateStatus, GetBucketAccelerateConfigurationInput, GetBucketAccelerateConfigurationOutput,
     GetBucketAnalyticsConfigurationInput, GetBucketAnalyticsConfigurationOutput,
     GetBucketIntelligentTieringConfigurationInput, GetBucketIntelligentTieringConfigurationOutput,
     GetBucketInventoryConfigurationInput, GetBucketInventoryConfigurationOutput, GetBucketLoggingInput,
     GetBucketLoggingOutput, GetBucketMetricsConfigurationInput, GetBucketMetricsConfigurationOutput,
-    GetBucketReplicationInput, GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput,
-    ListBucketAnalyticsConfigurationsInput, ListBucketAnalyticsConfigurationsOutput,
-    ListBucketIntelligentTieringConfigurationsInput, ListBucketIntelligentTieringConfigurationsOutput,
-    ListBucketInventoryConfigurationsInput, ListBucketInventoryConfigurationsOutput,
-    ListBucketMetricsConfigurationsInput, ListBucketMetricsConfigurationsOutput, Payer,
-    PutBucketAccelerateConfigurationInput, PutBucketAccelerateConfigurationOutput, PutBucketLoggingInput,
-    PutBucketLoggingOutput, PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
+    GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput, ListBucketAnalyticsConfigurationsInput,
+    ListBucketAnalyticsConfigurationsOutput, ListBucketIntelligentTieringConfigurationsInput,
+    ListBucketIntelligentTieringConfigurationsOutput, ListBucketInventoryConfigurationsInput,
+    ListBucketInventoryConfigurationsOutput, ListBucketMetricsConfigurationsInput,
+    ListBucketMetricsConfigurationsOutput, Payer, PutBucketAccelerateConfigurationInput,
+    PutBucketAccelerateConfigurationOutput, PutBucketLoggingInput, PutBucketLoggingOutput,
+    PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
@@ -54,7 +53,6 @@ unset! {
     get_bucket_inventory_configuration(GetBucketInventoryConfigurationInput) -> GetBucketInventoryConfigurationOutput = Err(no_such_configuration());
     get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput = Ok(Default::default());
     get_bucket_metrics_configuration(GetBucketMetricsConfigurationInput) -> GetBucketMetricsConfigurationOutput = Err(no_such_configuration());
-    get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput = Err(s3_error!(ReplicationConfigurationNotFoundError));
     get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput = Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
     list_bucket_analytics_configurations(ListBucketAnalyticsConfigurationsInput) -> ListBucketAnalyticsConfigurationsOutput = Ok(ListBucketAnalyticsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
     list_bucket_intelligent_tiering_configurations(ListBucketIntelligentTieringConfigurationsInput) -> ListBucketIntelligentTieringConfigurationsOutput = Ok(ListBucketIntelligentTieringConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
@@ -81,7 +79,6 @@ macro_rules! defaults {
 }
 
 defaults! {
-    delete_bucket_replication(input: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput if true;
     put_bucket_logging(input: PutBucketLoggingInput) -> PutBucketLoggingOutput if input.bucket_logging_status.logging_enabled.is_none();
     put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput if input.request_payment_configuration.payer.as_str() == Payer::BUCKET_OWNER;
 }

@@ -224,6 +224,10 @@ impl S3Api {
         if read.version.is_none() && context.permission()?.point.is_none() {
             headers.optional(amz::X_AMZ_EXPIRATION, self.expiration(object)?.as_deref())?;
         }
+        if context.permission()?.point.is_none() {
+            headers
+                .optional(amz::X_AMZ_REPLICATION_STATUS, self.replication_status(object, read.version.is_some())?)?;
+        }
         if read.wants_checksum
             && let Some((checksum, text)) = selection.checksum(row, customer_key.as_ref())
         {

@@ -48,6 +48,7 @@ mod prefetch;
 mod put;
 mod quota;
 mod replay;
+mod replication;
 mod retries;
 mod service;
 mod shard_pages;

@@ -2,12 +2,10 @@
 
 use std::fmt::{Display, Write as _};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use s3s::{S3Error, S3Result, header as amz};
-use types::object::{Checksum, Metadata};
+use types::object::{Checksum, Metadata, encoded_words};
 
 use crate::checksums;
 
@@ -107,33 +105,4 @@ impl ObjectHeaders {
 /// Whether a value consists of printable ASCII and spaces.
 pub(crate) fn is_printable(value: &[u8]) -> bool {
     value.iter().all(|byte| (b' '..=b'~').contains(byte))
-}
-
-/// Text as encoded words (RFC 2047), in which AWS returns user metadata that is not printable ASCII.
-fn encoded_words(mut text: &str) -> String {
-    /// The most text for a word of 75 characters.
-    const WORD_TEXT_LEN: usize = 45;
-    /// Text up to this length stays in one word, which its padding makes one character too long.
-    const SINGLE_TEXT_LEN: usize = 47;
-    let len_max = if text.len() <= SINGLE_TEXT_LEN { SINGLE_TEXT_LEN } else { WORD_TEXT_LEN };
-    let mut words = Vec::new();
-    while !text.is_empty() {
-        let (word, rest) = text.split_at(text.floor_char_boundary(len_max));
-        words.push(format!("=?UTF-8?B?{}?=", BASE64.encode(word)));
-        text = rest;
-    }
-    words.join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_text_is_split_into_words_between_characters() {
-        assert_eq!(encoded_words("Grüße"), "=?UTF-8?B?R3LDvMOfZQ==?=");
-        let word = |count: usize| format!("=?UTF-8?B?{}?=", BASE64.encode("ü".repeat(count)));
-        assert_eq!(encoded_words(&"ü".repeat(23)), word(23));
-        assert_eq!(encoded_words(&"ü".repeat(50)), [word(22), word(22), word(6)].join(" "));
-    }
 }

@@ -219,6 +219,7 @@ operations! {
     put_bucket_notification_configuration(PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput as "PutBucketNotificationConfiguration";
     put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput as "PutBucketOwnershipControls";
     put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput as "PutBucketPolicy";
+    put_bucket_replication(PutBucketReplicationInput) -> PutBucketReplicationOutput as "PutBucketReplication";
     put_bucket_request_payment(PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput as "PutBucketRequestPayment";
     put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput as "PutBucketTagging";
     put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput as "PutBucketVersioning";

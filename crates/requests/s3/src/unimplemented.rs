@@ -4,10 +4,7 @@ use s3s::{S3Error, s3_error};
 
 /// A part of the name of an operation or a subresource, in lower case, and the advice for it. The first match counts.
 const ADVICE: [(&str, &str); 17] = [
-    (
-        "replication",
-        "Add members in other regions to replicate a cluster, or copy to another store with `mc mirror --watch`.",
-    ),
+    ("replication", "Use `entangle replication`, or PutBucketReplication with the AWS CLI."),
     ("logging", "Members write an access log with --s3-access-log, and `entangle ledger log` lists all writes."),
     ("select", "Query objects on the client, for example with DuckDB."),
     ("restore", "No object is archived; read it with GetObject."),

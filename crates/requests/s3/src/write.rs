@@ -49,6 +49,7 @@ impl S3Api {
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call, op).await?;
             self.expect_default_keys(call)?;
+            self.refuse_cycle(call)?;
             if let Err(refusal) = call.expect_prepared().and_then(|()| self.check_quota(op)) {
                 return self.replay(call, op, refusal).await;
             }

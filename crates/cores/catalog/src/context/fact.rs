@@ -11,6 +11,7 @@ use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, 
 use types::notify::Notify;
 use types::object::Checksum;
 use types::outcome::{Aborted, Part};
+use types::replication::{Progress, Replicate, Step};
 use types::storage::ConfigureStorage;
 use types::transaction::{Compare, Operation};
 use types::{OrderKey, Refusal};
@@ -449,10 +450,13 @@ fn without_secrets(command: &Command) -> Command {
     {
         before.clear();
     }
-    if let Op::Notify(notify) = &mut command.op
-        && let Notify::PutTarget { target, .. } = &mut **notify
-    {
-        target.sealed.clear();
+    if let Op::Notify(notify) = &mut command.op {
+        match &mut **notify {
+            Notify::PutTarget { target, .. } => target.sealed.clear(),
+            // An erasure would not find the keys of objects in it.
+            Notify::Replicate(Replicate { step: Step::Record(_, progress), .. }) => **progress = Progress::default(),
+            _ => {}
+        }
     }
     if let Op::Group(op) = &mut command.op {
         match &mut **op {

@@ -227,6 +227,7 @@ fn bucket_change(change: &BucketChange) -> Checked {
         }
         BucketChange::Lifecycle(Some(rules)) => lifecycle::check(rules),
         BucketChange::Notifications(rules) => ops::notify::check_rules(rules),
+        BucketChange::Replication(rules) => rules.as_ref().map_or(Ok(()), ops::replication::check_rules),
         BucketChange::Lock(rule) => {
             let fits = rule.default.is_none_or(|default| (1..=RETENTION_DAYS_MAX).contains(&default.period.days()));
             ensure(fits, "a default retention is between a day and 100 years long")

@@ -50,7 +50,7 @@ pub(crate) fn changed_by(op: &Op) -> Option<Subject> {
         Op::Notify(notify) => match &**notify {
             Notify::PutTarget { target, .. } => Subject::Target(target.name.clone()),
             Notify::DeleteTarget(name) => Subject::Target(name.clone()),
-            Notify::Advance(..) | Notify::Prune(_) => return None,
+            Notify::Advance(..) | Notify::Prune(_) | Notify::Replicate(_) => return None,
         },
         _ => return None,
     })

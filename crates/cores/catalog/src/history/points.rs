@@ -46,8 +46,10 @@ pub fn erasure_spans_forks(state: &dyn StateRead, bucket: &str, logic: u32) -> R
     if logic < LOGIC_WITH_FORK_ERASURE {
         return Ok(false);
     }
-    let is_fork = query::bucket(state, bucket)?.is_some_and(|row| row.base().is_some_and(|base| base.source != bucket));
-    Ok(is_fork || !forks(state, bucket)?.is_empty())
+    let row = query::bucket(state, bucket)?.unwrap_or_default();
+    let is_fork = row.base().is_some_and(|base| base.source != bucket);
+    // The progress of a copy in another store can name the key, and belongs to another slot.
+    Ok(is_fork || row.replication.is_some() || !forks(state, bucket)?.is_empty())
 }
 
 /// The position of a point, or why it cannot be read. For a time, the caller must ensure that the state has every write up to it.

@@ -136,6 +136,7 @@ fn drop_uploads(draft: &mut Draft<'_>, bucket: &str, rows_max: usize) -> Result<
 fn remove_rows(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
     configure::forget(run, bucket);
     notify::set_rules(run, bucket, &[])?;
+    super::replication::prune(&mut run.draft, bucket, None)?;
     run.draft.delete(Table::Catalog, key::bucket(bucket));
     if run.draft.get(Table::Catalog, &key::moves::holding(bucket))?.is_some() {
         run.draft.delete(Table::Catalog, key::moves::holding(bucket));

@@ -8,7 +8,7 @@ use types::state::Table;
 use types::{OrderKey, Outcome, Refusal};
 
 use super::attributes::object_acl;
-use super::{import, notify, retained};
+use super::{import, notify, replication, retained};
 use crate::context::{Run, Stop, bucket_row, fact, record, serving_row, versions};
 use crate::lock;
 use crate::query::{self, Name};
@@ -44,6 +44,7 @@ pub(crate) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
             }
         }
         BucketChange::Notifications(rules) => notify::set_rules(run, &op.bucket, rules)?,
+        BucketChange::Replication(rules) => replication::set_rules(run, &op.bucket, &mut row, rules.as_ref())?,
         BucketChange::Encrypted(encrypted) => set_encryption(&mut row, *encrypted, None, run.order(0)),
         BucketChange::KmsKey(name) => set_encryption(&mut row, true, Some(name.clone()), run.order(0)),
         BucketChange::Lock(rule) => turn_lock_on(&mut row, *rule)?,

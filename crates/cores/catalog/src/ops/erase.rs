@@ -12,7 +12,7 @@ use types::object::PlacementId;
 use types::state::{ReadError, Table};
 use types::{OrderKey, Outcome, Refusal};
 
-use super::history;
+use super::{history, replication};
 use crate::context::{Run, Stop, bodies, fact, versions};
 use crate::history::{erasure_spans_forks, forks};
 use crate::lock::Removal;
@@ -36,6 +36,7 @@ fn begin(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outcome, Stop> {
     let mut told = vec![whole.clone()];
     for bucket in [&op.bucket].into_iter().chain(&copies) {
         begin_in_bucket(run, Name::stored(bucket, &op.key), whole, &mut told)?;
+        replication::forget_key(run, bucket, &op.key)?;
     }
     run.facts = told;
     Ok(Outcome::Done)

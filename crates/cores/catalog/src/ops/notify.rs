@@ -8,6 +8,7 @@ use types::notify::{
 use types::state::{ReadError, StateRead, Table};
 use types::{Outcome, Refusal};
 
+use super::replication;
 use crate::check::{ensure, is_bucket_name};
 use crate::context::{Run, Stop};
 use crate::draft::Draft;
@@ -18,6 +19,7 @@ pub(crate) fn check(op: &Notify) -> Result<(), Refusal> {
     match op {
         Notify::PutTarget { target, .. } => {
             check_name(&target.name)?;
+            replication::check_store(target)?;
             ensure(target.address.len() <= NOTE_LEN_MAX, "the address of the target is too long")?;
             ensure(target.sealed.len() <= TARGET_SEALED_LEN_MAX, "the settings of the target are over 48 KiB")?;
             ensure(target.buckets.len() <= TARGET_BUCKETS_MAX, "a target can be limited to at most 100 buckets")?;
@@ -29,6 +31,7 @@ pub(crate) fn check(op: &Notify) -> Result<(), Refusal> {
             ensure(progress.trouble.as_ref().is_none_or(|text| text.len() <= NOTE_LEN_MAX), "the reason is too long")
         }
         Notify::Prune(bucket) => ensure(is_bucket_name(bucket), "a bucket name is not valid"),
+        Notify::Replicate(op) => replication::check(op),
     }
 }
 
@@ -59,6 +62,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &Notify) -> Result<Outcome, Stop> {
             let row = rules(&run.draft, bucket)?;
             store_pruned(run, bucket, row)?;
         }
+        Notify::Replicate(op) => replication::apply(run, op)?,
     }
     Ok(Outcome::Done)
 }
@@ -67,7 +71,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &Notify) -> Result<Outcome, Stop> {
 pub(super) fn set_rules(run: &mut Run<'_>, bucket: &str, new: &[Rule]) -> Result<(), Stop> {
     for rule in new {
         let target = run.draft.row::<TargetRow>(&named(TARGET, &rule.target))?;
-        if !target.is_some_and(|row| row.target.accepts(bucket)) {
+        if !target.is_some_and(|row| row.target.store.is_none() && row.target.accepts(bucket)) {
             let reason = format!(
                 "this bucket has no notification target {}; an administrator defines one with `entangle target add`",
                 rule.target
@@ -130,8 +134,10 @@ pub(super) fn follow_target(draft: &mut Draft<'_>, name: &str, start: Cursor) ->
 
 fn put_target(run: &mut Run<'_>, target: &Target, start: Cursor, replaces: bool) -> Result<(), Stop> {
     let place = named(TARGET, &target.name);
-    if run.draft.row::<TargetRow>(&place)?.is_some() {
+    if let Some(old) = run.draft.row::<TargetRow>(&place)? {
         ensure(replaces, "a target with this name exists")?;
+        let is_same_kind = old.target.store.is_some() == target.store.is_some();
+        ensure(is_same_kind, "a store and a receiver of events cannot replace each other")?;
     } else {
         ensure(run.draft.count(TARGET, TARGETS_MAX)? < TARGETS_MAX, "a cluster has at most 32 targets")?;
         run.draft.put_row(named(PROGRESS, &target.name), &Progress { cursor: start, ..Progress::default() });

@@ -12,6 +12,7 @@ use super::codec::{Row, is_default};
 use super::groups::{Hosting, ShardState, Task};
 use super::history::{Base, History};
 use super::moves::Gate;
+use super::replication::Replication;
 
 /// A bucket (`b`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -64,6 +65,9 @@ pub struct BucketRow {
     /// The default KMS key of new objects. Nodes apply it before they propose, so a change of it also sets `access_changed`.
     #[n(15)]
     pub kms_key: Option<String>,
+    /// Its rules for copies in other stores.
+    #[n(16)]
+    pub replication: Option<Box<Replication>>,
 }
 
 impl BucketRow {

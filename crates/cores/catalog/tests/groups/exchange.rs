@@ -20,7 +20,13 @@ fn role() -> Op {
 }
 
 fn target() -> Op {
-    let target = Target { name: "hook".into(), address: String::new(), buckets: Vec::new(), sealed: "SEALED".into() };
+    let target = Target {
+        name: "hook".into(),
+        address: String::new(),
+        buckets: Vec::new(),
+        sealed: "SEALED".into(),
+        store: None,
+    };
     Op::Notify(Box::new(Notify::PutTarget { target, start: Cursor { index: 99, ..LEDGER_END }, replaces: false }))
 }
 

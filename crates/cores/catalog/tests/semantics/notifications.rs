@@ -9,7 +9,8 @@ use crate::common::{BUCKET, World, bytes, ops};
 
 fn put_target(name: &str, buckets: &[&str], replaces: bool) -> Op {
     let buckets = buckets.iter().map(|bucket| (*bucket).to_owned()).collect();
-    let target = Target { name: name.to_owned(), address: "http://a".to_owned(), buckets, sealed: bytes("hush") };
+    let target =
+        Target { name: name.to_owned(), address: "http://a".to_owned(), buckets, sealed: bytes("hush"), store: None };
     Op::Notify(Box::new(Notify::PutTarget { target, start: Cursor::default(), replaces }))
 }
 

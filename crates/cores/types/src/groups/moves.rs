@@ -260,6 +260,9 @@ pub struct FrozenBucket {
     /// The source's row of the bucket, for what only that group knows.
     #[n(1)]
     pub row: Value,
+    /// Whether the bucket has copies in other stores, and they hold nothing newer than the source. From cluster version 9 on.
+    #[cbor(n(2), skip_if = "crate::attributes::is_default")]
+    pub knows_copies: bool,
 }
 
 /// A row, with what belongs to it.

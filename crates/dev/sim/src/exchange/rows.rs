@@ -117,7 +117,8 @@ impl Rows {
             }
             (2, false) => identity(IdentityChange::DeleteKmsKey(name)),
             (3, true) => {
-                let target = Target { name, address: String::new(), buckets: Vec::new(), sealed: Bytes::new() };
+                let target =
+                    Target { name, address: String::new(), buckets: Vec::new(), sealed: Bytes::new(), store: None };
                 Op::Notify(Box::new(Notify::PutTarget { target, start: Cursor::default(), replaces: true }))
             }
             (3, false) => Op::Notify(Box::new(Notify::DeleteTarget(name))),

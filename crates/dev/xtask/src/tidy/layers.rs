@@ -51,7 +51,7 @@ const CATALOG_LAYERS: &[&str] = &[
     "ops",
     "context",
     // Queries.
-    "autopilot", "digest", "groups", "history", "import", "lifecycle", "notify", "usage", "query",
+    "autopilot", "digest", "groups", "history", "import", "lifecycle", "notify", "replication", "usage", "query",
     "retry", "draft", "empty_ranges",
     // Rules that read no state.
     "condition", "lock", "check", "content", "logic", "zone",

@@ -58,16 +58,30 @@ const OFFERED: (&str, &str) = ("bench", "entangle");
 
 /// The upper layers, lowest first. No product crate depends on one of them, except those later in this list. So no chain of
 /// dependencies leads from a gateway to `node`, or from the request path to `recovery`.
-const LAYERS: [&str; 15] = [
-    "serving", "bodies", "s3wire", "gateway", "replica", "node", "events", "access", "s3", "admin", "frontend",
-    "recovery", "import", "server", "entangle",
+const LAYERS: [&str; 16] = [
+    "serving",
+    "bodies",
+    "s3wire",
+    "gateway",
+    "replica",
+    "node",
+    "events",
+    "replication",
+    "access",
+    "s3",
+    "admin",
+    "frontend",
+    "recovery",
+    "import",
+    "server",
+    "entangle",
 ];
 
 /// Crates, and the lower ones that they may not use: so that both compile side by side, or so that a gateway needs no part of a replica.
 const INDEPENDENT: [(&[&str], &[&str]); 6] = [
     (&["bodies", "s3wire", "gateway"], &["catalog", "dace", "driver"]),
     (&["bodies", "replica", "node", "recovery"], &["serving"]),
-    (&["replica", "node", "events", "recovery"], &["s3wire", "gateway"]),
+    (&["replica", "node", "events", "replication", "recovery"], &["s3wire", "gateway"]),
     (&["access", "s3", "admin"], &["gateway"]),
     (&["admin"], &["s3"]),
     (&["recovery"], &["access", "s3", "admin", "frontend"]),

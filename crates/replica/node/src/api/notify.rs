@@ -1,9 +1,9 @@
-//! The replicated state of bucket notifications. The crate `events` delivers them.
+//! The replicated state of targets. The crate `events` delivers notifications, and `replication` copies buckets.
 
 use async_recursion::async_recursion as boxed;
 use catalog::notify::{self, TargetRow};
 use types::notify::{Notify, Progress};
-use types::state::ReadError;
+use types::state::{ReadError, StateRead};
 use types::{Op, Outcome, Timestamp};
 
 use super::Node;
@@ -19,7 +19,7 @@ impl Node {
                 let progress = notify::progress(rows, &row.target.name)?;
                 Ok((row, progress.unwrap_or_default()))
             };
-            notify::targets(rows)?.into_iter().map(with_progress).collect()
+            notify::targets(rows)?.into_iter().filter(|row| row.target.store.is_none()).map(with_progress).collect()
         })
     }
 
@@ -38,6 +38,22 @@ impl Node {
     #[boxed]
     pub async fn watch_for_target(&self, from: WatchFrom) -> Result<Watch, WatchError> {
         self.group().watchers.watch_for_target(from).await
+    }
+
+    /// Watches a bucket for its copy in another store. Changes come a moment later, because the ledger does not hurry for it.
+    #[boxed]
+    pub async fn watch_for_copy(&self, bucket: &str, from: WatchFrom) -> Result<Watch, WatchError> {
+        self.group().watchers.watch_for_copy(bucket, from).await
+    }
+
+    /// Reads single rows of the local state. Unlike [`Node::read`] it takes no snapshot, so they may be of different instants.
+    pub fn read_rows<T>(&self, read: impl FnOnce(&dyn StateRead) -> Result<T, ReadError>) -> Result<T, ReadError> {
+        self.group().state.read(|rows| read(rows))
+    }
+
+    /// Fails in a restored group while the bucket may have moved to a group that has not reported.
+    pub fn ensure_unmoved(&self, bucket: &str) -> Result<(), WriteError> {
+        self.group().cluster.ensure_unmoved(bucket)
     }
 
     /// Whether this node is ready, on duty and not quarantined. Two members may both believe so for a while.

@@ -369,6 +369,7 @@ fn settings(rows: &dyn StateRead, bucket: &str, prefix: &str) -> Result<Option<B
         ("CORS rules", document(DocumentKind::Cors)?.is_some()),
         ("website configuration", document(DocumentKind::Website)?.is_some()),
         ("notification rules", !catalog::notify::rules(rows, bucket)?.current().is_empty()),
+        ("replication rules", row.replication.is_some()),
         ("lifecycle rules", query::lifecycle(rows, bucket)?.is_some()),
         ("default retention", row.lock.is_some_and(|lock| lock.default.is_some())),
         ("quota", row.quota != Quota::default()),

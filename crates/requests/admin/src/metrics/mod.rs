@@ -10,6 +10,7 @@ mod kms_keys;
 mod links;
 mod peers;
 mod redundancy;
+mod replication;
 mod seal;
 mod space;
 mod stalls;
@@ -92,6 +93,7 @@ impl Collector for NodeCollector {
         stalls::encode(&self.0, &mut encoder)?;
         seal::encode(&self.0, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
+        replication::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
             let metric = ConstCounter::new(value);

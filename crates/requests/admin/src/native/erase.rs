@@ -3,6 +3,7 @@
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext, reads};
 use api::objects::{Erase as EraseRequest, Erasure, ErasureProgress};
+use api::replication::StartedErasure;
 use catalog::{history, query};
 use http::{StatusCode, Uri};
 use node::{Wait, WriteRequest};
@@ -31,7 +32,7 @@ impl NativeRoutes {
     ) -> S3Result<S3Response<Body>> {
         let request: EraseRequest = document(context, ("object", SMALL_DOCUMENT_LEN_MAX))?;
         let Some(others) = others else {
-            return json(StatusCode::ACCEPTED, &self.erase_here(context, &request).await?);
+            return self.started(self.erase_here(context, &request).await?, &request.bucket);
         };
         let (own, mut started) = (self.node.group_id(), Vec::new());
         let also = Query::of(uri).get("also").map(|name| find_group(&self.node.map(), name)).transpose()?;
@@ -102,7 +103,13 @@ impl NativeRoutes {
         let first = started.next().filter(|_| failures.is_empty()).ok_or_else(|| incomplete(&failures.join("; ")))?;
         let others: Vec<String> = started.map(|erasure| erasure.erasure).collect();
         let others = (!others.is_empty()).then_some(others);
-        json(StatusCode::ACCEPTED, &Erasure { r#final: first.r#final && others.is_none(), others, forks, ..first })
+        self.started(Erasure { r#final: first.r#final && others.is_none(), others, forks, ..first }, &request.bucket)
+    }
+
+    /// The response, with the other stores that may hold the object.
+    fn started(&self, erasure: Erasure, bucket: &str) -> S3Result<S3Response<Body>> {
+        let targets = replication::status::holders(&self.node, bucket).map_err(|error| error::read(&error))?;
+        json(StatusCode::ACCEPTED, &StartedErasure::new(erasure, targets))
     }
 
     async fn erase_here(

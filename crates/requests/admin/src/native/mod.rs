@@ -29,6 +29,7 @@ mod plan;
 mod qkd;
 mod receipt;
 mod removal;
+mod replication;
 mod rights;
 mod roles;
 mod route;
@@ -245,6 +246,9 @@ impl NativeRoutes {
             }
             (Method::GET, Route::Targets) => Box::pin(self.list_targets(others)).await,
             (Method::POST, Route::Targets) => Box::pin(self.change_target(&context, others)).await,
+            (Method::GET, Route::Replication) => Box::pin(self.list_copies(&context, others)).await,
+            (Method::POST, Route::Replication) => Box::pin(self.change_replication(&context, others)).await,
+            (Method::POST, Route::ReplicationCheck) => Box::pin(self.check_copy(&context)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

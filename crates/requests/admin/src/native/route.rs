@@ -65,6 +65,8 @@ pub(super) enum Route<'a> {
     Disks,
     Seal,
     Targets,
+    Replication,
+    ReplicationCheck,
     Import(&'a str),
     Zones,
     Autopilot(&'a str),
@@ -111,6 +113,8 @@ impl<'a> Route<'a> {
             "disks" => Self::Disks,
             "seal" => Self::Seal,
             "targets" => Self::Targets,
+            "replication" => Self::Replication,
+            "replication/check" => Self::ReplicationCheck,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
             "autopilot" => Self::Autopilot(""),
@@ -185,6 +189,7 @@ impl<'a> Route<'a> {
             Self::Storage | Self::Disks => "NativeStorage",
             Self::Seal => "NativeSeal",
             Self::Targets => "NativeTargets",
+            Self::Replication | Self::ReplicationCheck => "NativeReplication",
             Self::Import(_) => "NativeImport",
             Self::Zones => "NativeZones",
             Self::Autopilot(_) => "NativeAutopilot",
@@ -228,7 +233,8 @@ impl<'a> Route<'a> {
             Self::LastBackup | Self::Seal | Self::BackupSchedule("") => Right::MonitorToRead,
             Self::BackupSchedule(_) => Right::Administer,
             Self::KmsKeys | Self::KmsKey(_) => Right::MonitorToRead,
-            Self::Upgrade => Right::Administer,
+            Self::Replication => Right::MonitorToRead,
+            Self::Upgrade | Self::ReplicationCheck => Right::Administer,
         }
     }
 
@@ -245,13 +251,14 @@ impl<'a> Route<'a> {
     pub(super) fn has_several_steps(self) -> bool {
         matches!(self, Self::Members | Self::Maintenance | Self::Rotation | Self::Erasures | Self::Group(_))
             || matches!(self, Self::Storage | Self::Disks | Self::Seal | Self::Targets | Self::Upgrade)
+            || self == Self::Replication
             || matches!(self, Self::Snapshots(path) if !path.ends_with("/diff"))
     }
 
     /// Whether the route shows settings of the cluster, and must respond without a quorum too.
     pub(super) fn reads_local_settings(self) -> bool {
         matches!(self, Self::Members | Self::Zones | Self::Keys | Self::Policy | Self::Handover(_) | Self::LastBackup)
-            || matches!(self, Self::Plan | Self::BackupSchedule(""))
+            || matches!(self, Self::Plan | Self::BackupSchedule("") | Self::Replication)
     }
 
     /// Whether a GET shows only the state of the cluster, and nothing of objects, access keys or rules.

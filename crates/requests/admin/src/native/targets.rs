@@ -1,9 +1,10 @@
-//! The targets of bucket notifications.
+//! The targets of bucket notifications. Targets that are stores are tested and removed here too.
 
 use access::{RequestContext, reads};
 use api::targets::{Target, TargetChange, TargetName, TargetRemoval, Targets};
 use events::targets::{self, TargetError};
 use http::StatusCode;
+use replication::targets::{self as stores, ReplicationError};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use tokio::time::{Instant, sleep};
@@ -32,19 +33,23 @@ impl NativeRoutes {
         let (node, principal) = (&self.node, context.caller.name());
         let change: TargetChange = document(context, ("change of a target", SMALL_DOCUMENT_LEN_MAX))?;
         let is_per_group = matches!(change, TargetChange::Test(_) | TargetChange::Skip(_));
-        // A removal takes effect in every group, also if the request names one.
-        if let TargetChange::Remove(TargetRemoval { name, force: false }) = &change
-            && let Some(others) = Others::all(node, context)
-        {
-            self.expect_delivered(&others, name).await?;
+        if !self.change_store(principal, &change).await? {
+            // A removal takes effect in every group, also if the request names one.
+            if let TargetChange::Remove(TargetRemoval { name, force: false }) = &change
+                && let Some(others) = Others::all(node, context)
+            {
+                self.expect_delivered(&others, name).await?;
+            }
+            let changed = match change {
+                TargetChange::Add(new) => targets::add(node, principal, *new).await,
+                TargetChange::Test(TargetName { name }) => targets::test(node, &name).await,
+                TargetChange::Skip(TargetName { name }) => targets::skip(node, principal, &name).await,
+                TargetChange::Remove(TargetRemoval { name, force }) => {
+                    targets::remove(node, principal, &name, force).await
+                }
+            };
+            changed.map_err(|error| refused(&error))?;
         }
-        let changed = match change {
-            TargetChange::Add(new) => targets::add(node, principal, *new).await,
-            TargetChange::Test(TargetName { name }) => targets::test(node, &name).await,
-            TargetChange::Skip(TargetName { name }) => targets::skip(node, principal, &name).await,
-            TargetChange::Remove(TargetRemoval { name, force }) => targets::remove(node, principal, &name, force).await,
-        };
-        changed.map_err(|error| refused(&error))?;
         if let Some(others) = others.filter(|_| is_per_group) {
             let groups: Vec<_> = others.groups().map(|group| (group.id, group.name.clone())).collect();
             for (id, name) in groups {
@@ -55,6 +60,30 @@ impl NativeRoutes {
             }
         }
         self.list_targets(others).await
+    }
+
+    /// Makes the change if its target is a store, and returns whether it is.
+    async fn change_store(&self, principal: &str, change: &TargetChange) -> S3Result<bool> {
+        let name = match change {
+            TargetChange::Add(_) => return Ok(false),
+            TargetChange::Test(TargetName { name }) | TargetChange::Skip(TargetName { name }) => name,
+            TargetChange::Remove(TargetRemoval { name, .. }) => name,
+        };
+        // The test of a receiver of events needs no quorum.
+        if self.node.ready().is_ok() {
+            reads::catch_up_shared(&self.node).await?;
+        }
+        let Some(store) = stores::find(&self.node, name).map_err(|error| error::read(&error))? else {
+            return Ok(false);
+        };
+        let changed = match change {
+            TargetChange::Test(_) => stores::test(&self.node, &store).await,
+            TargetChange::Remove(removal) => stores::remove(&self.node, principal, &store, removal.force).await,
+            _ => Err(ReplicationError::Invalid(
+                "a store gets no events; `entangle replication remove` ends a copy".to_owned(),
+            )),
+        };
+        changed.map(|()| true).map_err(super::replication::refused)
     }
 
     /// Refuses a removal that would drop the events of another group.

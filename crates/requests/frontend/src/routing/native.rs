@@ -114,6 +114,7 @@ pub fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     let need = match (name, method.is_safe()) {
         ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "leading-slashes" | "founding" | "moves", _)
         | ("groups" | "locations" | "targets" | "kms-keys", false) => Need::Root,
+        ("replication", false) if rest.is_empty() => Need::Root,
         ("backup-schedule" | "last-backup" | "strict", _) => Need::Root,
         ("tokens", _) if method == Method::DELETE => Need::Root,
         ("txn", false) => return Need::Here.peeking(Peek::Transaction),

@@ -37,7 +37,7 @@ pub(crate) fn check_one(operation: &str, name: &str, value: &[u8]) -> S3Result<(
             is_served(operation, rest, value) || is_harmless(operation, rest, value) || is_added_by_cdn(name)
         }
         (_, Some("extract")) => value != b"true",
-        // The deletions evaluate the first. The second is about MinIO's replication targets, and there are none.
+        // The deletions evaluate the first. The second forbids reading from a replication target, which never happens.
         (_, Some(rest)) => matches!(rest, "force-delete" | "source-proxy-request"),
         (None, None) => true,
     };

@@ -19,7 +19,7 @@ const ROOT_ALIASES: [(&str, &str); 6] = [
 ];
 
 /// Every element in which s3s skips unknown children, and the children that the operations use.
-const CHILDREN: [(&str, &[&str]); 23] = [
+const CHILDREN: [(&str, &[&str]); 24] = [
     ("AccelerateConfiguration", &["Status"]),
     ("AccessControlList", &["Grant"]),
     ("AccessControlPolicy", &["AccessControlList", "Owner"]),
@@ -40,6 +40,7 @@ const CHILDREN: [(&str, &[&str]); 23] = [
         "PublicAccessBlockConfiguration",
         &["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"],
     ),
+    ("ReplicationConfiguration", &["Role", "Rule"]),
     ("RequestPaymentConfiguration", &["Payer"]),
     ("Retention", &["Mode", "RetainUntilDate"]),
     ("RoutingRules", &["RoutingRule"]),
@@ -52,8 +53,13 @@ const CHILDREN: [(&str, &[&str]); 23] = [
 ];
 
 /// Elements of AWS and of MinIO that no operation supports. s3s would accept them, or refuse them without naming them.
-const UNSUPPORTED: [&str; 4] =
-    ["AllVersionsExpiration", "BlockedEncryptionTypes", "DelMarkerExpiration", "ExpiredObjectAllVersions"];
+const UNSUPPORTED: [&str; 5] = [
+    "AllVersionsExpiration",
+    "BlockedEncryptionTypes",
+    "DelMarkerExpiration",
+    "DeleteReplication",
+    "ExpiredObjectAllVersions",
+];
 
 /// Levels of nesting; the deepest S3 document has six.
 const DEPTH_MAX: usize = 16;

@@ -72,7 +72,8 @@ pub(super) fn read(
     })?;
     let is_current = scanned != Added::Partly;
     let frozen = outgoing.frozen.filter(|_| is_current);
-    reader.page.end = frozen.map(|(freeze, _)| FrozenBucket { freeze, row: Value(row.to_value()) });
+    let knows_copies = frozen.is_some() && crate::replication::knows_copies(state, bucket, &row)?;
+    reader.page.end = frozen.map(|(freeze, _)| FrozenBucket { freeze, row: Value(row.to_value()), knows_copies });
     Ok((reader.page, is_current))
 }
 

@@ -199,7 +199,11 @@ pub(super) fn store(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Resul
         return Ok(());
     };
     // Versions and events are sorted by their order keys, so no write here may precede one in the source.
+    let mut arrived = None;
     if let Some(freeze) = held.arrived().filter(|freeze| freeze.timestamp < run.timestamp) {
+        // A copy that a restore has left in doubt may lack later writes of the source.
+        let incoming = held.incoming.as_ref().filter(|incoming| !incoming.is_in_doubt);
+        arrived = incoming.and_then(|incoming| incoming.complete.clone());
         activate(run, &mut held, &mut row, freeze)?;
     }
     if (!held.route.has(held.here) || held.kept.as_ref().is_some_and(|kept| kept.spans == [Span::ALL]))
@@ -216,6 +220,7 @@ pub(super) fn store(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Resul
         (hosting.route, hosting.gate) = (held.route.clone(), Some(held.gate()));
     }
     run.draft.put_row(key::bucket(bucket), &row);
+    arrived.map_or(Ok(()), |end| crate::ops::replication::note_arrival(run, bucket, &row, &end))?;
     note_leaving(run, bucket, &held)?;
     run.draft.put_row(place::holding(bucket), &held);
     Ok(())

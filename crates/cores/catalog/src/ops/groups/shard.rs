@@ -13,7 +13,7 @@ use super::legacy;
 use crate::context::{Run, Stop, bucket_row};
 use crate::groups::subject;
 use crate::logic::LOGIC_WITH_KEPT_COPIES;
-use crate::ops::{bucket, configure, history, notify, retained};
+use crate::ops::{bucket, configure, history, notify, replication, retained};
 use crate::query;
 use crate::rows::key::{self, groups as place};
 use crate::rows::notify::RulesRow;
@@ -186,6 +186,7 @@ fn install(run: &mut Run<'_>, name: &str, item: &Item, row: &BucketRow, guard: O
         run.draft.delete(Table::Catalog, place::orphan(name));
     }
     run.draft.put_row(key::bucket(name), row);
+    replication::prune(&mut run.draft, name, Some(row))?;
     let is_withdrawn = guard.map_or(Ok(false), |restored| legacy::is_withdrawn(run, name, item, restored))?;
     store_settings(run, name, item, !is_withdrawn)
 }

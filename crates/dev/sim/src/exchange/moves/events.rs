@@ -25,8 +25,13 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) fn subscribe(root: &mut Site) {
-        let target =
-            Target { name: TARGET.to_owned(), address: String::new(), buckets: Vec::new(), sealed: Bytes::new() };
+        let target = Target {
+            name: TARGET.to_owned(),
+            address: String::new(),
+            buckets: Vec::new(),
+            sealed: Bytes::new(),
+            store: None,
+        };
         done(root, Op::Notify(Box::new(Notify::PutTarget { target, start: Cursor::default(), replaces: false })));
         let rule = Rule { target: TARGET.to_owned(), events: vec!["s3:*".to_owned()], ..Rule::default() };
         let change = BucketChange::Notifications(vec![rule]);

@@ -42,8 +42,8 @@ pub use change::{Change, ChangeKind};
 const LOOK_MAX: u64 = 1 << 18;
 /// How long the ledger may take to have what is executed.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// One for each notification target, and as many for the requests that change targets.
-const TARGET_WATCHERS_MAX: usize = 2 * types::notify::TARGETS_MAX;
+/// For each target, one for each of its buckets, and two for the requests that change it.
+const TARGET_WATCHERS_MAX: usize = types::notify::TARGETS_MAX * (types::notify::TARGET_BUCKETS_MAX + 2);
 
 /// Where a watch begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,7 +112,7 @@ pub struct Watch {
     skipped: u64,
     listener: Option<Arc<Listener>>,
     _permit: OwnedSemaphorePermit,
-    _hurry: Hurry,
+    hurry: Option<Hurry>,
 }
 
 /// What all watches of one group share.
@@ -177,6 +177,13 @@ impl Watchers {
         self.open(&self.target_permits, ("", ""), from).await
     }
 
+    /// Watches a bucket for replication, which must not change how often the members seal and sign.
+    pub(crate) async fn watch_for_copy(self: &Arc<Self>, bucket: &str, from: WatchFrom) -> Result<Watch, WatchError> {
+        let mut watch = self.open(&self.target_permits, (bucket, ""), from).await?;
+        watch.hurry = None;
+        Ok(watch)
+    }
+
     /// The end of the ledger, where a watch from now would begin.
     pub(crate) async fn end(&self) -> Result<Cursor, WriteError> {
         if !self.host.config.ledger {
@@ -234,7 +241,7 @@ impl Watchers {
             skipped: 0,
             listener,
             _permit: permit,
-            _hurry: self.ledger.demand.hurry(),
+            hurry: Some(self.ledger.demand.hurry()),
         };
         watch.prove(self.ledger.head().size)?;
         Ok(watch)
@@ -308,6 +315,12 @@ impl Watch {
     /// How many lost entries the watch has skipped since the last call.
     pub fn take_skipped(&mut self) -> u64 {
         std::mem::take(&mut self.skipped)
+    }
+
+    /// Whether it still reads older parts of the log.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.listener.is_none() && self.next.index < self.watchers.ledger.head().size
     }
 
     /// Why nothing new may be expected here, though there may be elsewhere.

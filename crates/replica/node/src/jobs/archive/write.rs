@@ -110,7 +110,8 @@ impl Writer {
     fn expired(&mut self, view: &dyn StateRead, now: Timestamp) -> Result<Option<LedgerSegment>, ReadError> {
         let Some(seconds) = query::storage(view)?.retention_at(now) else { return Ok(None) };
         let (mut delivered, expired) = (u64::MAX, query::archive(view)?.expired);
-        for target in notify::targets(view)? {
+        // A copy in another store compares both sides instead.
+        for target in notify::targets(view)?.into_iter().filter(|row| row.target.store.is_none()) {
             delivered =
                 delivered.min(notify::progress(view, &target.target.name)?.map_or(0, |progress| progress.cursor.index));
         }

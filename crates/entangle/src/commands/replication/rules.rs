@@ -1,0 +1,98 @@
+//! Edits the replication rules of a bucket, and keeps those that were set in other ways.
+
+use client::xml::Element;
+use client::{Error, Request};
+use http::Method;
+
+use crate::bucket_path::checked_name;
+use crate::exit::Failure;
+use crate::remote::Remote;
+
+const ARN_PREFIX: &str = "arn:aws:s3:::";
+const DOCUMENT_LEN_MAX: usize = 1 << 20;
+
+pub(super) struct Rules {
+    path: String,
+    role: String,
+    rules: Vec<Element>,
+}
+
+impl Rules {
+    pub(super) async fn read(remote: &Remote, bucket: &str) -> Result<Self, Failure> {
+        let path = format!("/{}", checked_name(bucket)?);
+        let read = async {
+            let response = remote.client.send_ok(Request::new(Method::GET, &path).query("replication", "")).await?;
+            Element::parse(&response.bytes(DOCUMENT_LEN_MAX).await?)
+        };
+        let document = match read.await {
+            Err(Error::Refused(refused)) if refused.code == "ReplicationConfigurationNotFoundError" => {
+                Element::default()
+            }
+            document => document.map_err(|error| remote.failure(&error))?,
+        };
+        let role = document.value("Role").unwrap_or_default().to_owned();
+        Ok(Self { path, role, rules: document.children.into_iter().filter(|child| child.name == "Rule").collect() })
+    }
+
+    /// Adds a rule with the name of its target, in place of an earlier one of that name.
+    pub(super) fn set(&mut self, name: &str, prefix: &str, delete_markers: bool, kms: bool) {
+        let is_replaced = |rule: &Element| rule.value("ID") == Some(name) && target_of(rule) == name;
+        self.rules.retain(|rule| !is_replaced(rule));
+        let highest = self.rules.iter().filter_map(|rule| rule.value("Priority")?.parse::<i32>().ok()).max();
+        let status = |is_on| vec![leaf("Status", if is_on { "Enabled" } else { "Disabled" })];
+        let mut children = vec![
+            leaf("ID", name),
+            leaf("Status", "Enabled"),
+            leaf("Priority", &highest.unwrap_or(0).saturating_add(1).to_string()),
+            parent("Filter", vec![leaf("Prefix", prefix)]),
+            parent("DeleteMarkerReplication", status(delete_markers)),
+            parent("Destination", vec![leaf("Bucket", &format!("{ARN_PREFIX}{name}"))]),
+        ];
+        children.extend(
+            kms.then(|| parent("SourceSelectionCriteria", vec![parent("SseKmsEncryptedObjects", status(true))])),
+        );
+        self.rules.push(parent("Rule", children));
+    }
+
+    /// Removes the rules for one target or for all, and returns the names of those targets.
+    pub(super) fn remove(&mut self, target: Option<&str>) -> Vec<String> {
+        let removed = self.rules.extract_if(.., |rule| target.is_none_or(|target| target_of(rule) == target));
+        let mut names: Vec<String> = removed.map(|rule| target_of(&rule).to_owned()).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    pub(super) async fn write(self, remote: &Remote) -> Result<(), Error> {
+        let request = if self.rules.is_empty() {
+            Request::new(Method::DELETE, self.path)
+        } else {
+            let children = [leaf("Role", &self.role)].into_iter().chain(self.rules).collect();
+            Request::new(Method::PUT, self.path).body(serialize(&parent("ReplicationConfiguration", children)))
+        };
+        remote.client.send_ok(request.query("replication", "")).await.map(drop)
+    }
+}
+
+fn target_of(rule: &Element) -> &str {
+    let arn = rule.child("Destination").and_then(|destination| destination.value("Bucket")).unwrap_or_default();
+    arn.strip_prefix(ARN_PREFIX).unwrap_or(arn)
+}
+
+fn leaf(name: &str, text: &str) -> Element {
+    Element { name: name.to_owned(), text: text.to_owned(), children: Vec::new() }
+}
+
+fn parent(name: &str, children: Vec<Element>) -> Element {
+    Element { name: name.to_owned(), text: String::new(), children }
+}
+
+fn serialize(Element { name, text, children }: &Element) -> String {
+    // A parser would read a carriage return as a line feed.
+    let escape = |character: char| match character {
+        '&' | '<' | '>' | '\r' => format!("&#{};", u32::from(character)),
+        other => other.to_string(),
+    };
+    let inner: String = text.chars().map(escape).chain(children.iter().map(serialize)).collect();
+    format!("<{name}>{inner}</{name}>")
+}

@@ -1,0 +1,192 @@
+//! Makes the copy of one key equal to the key's present state, as far as the rules and the authority allow.
+
+use std::sync::Arc;
+
+use catalog::rows::ObjectRow;
+use node::CachedObject;
+use types::OrderKey;
+use types::replication::Authority;
+
+use crate::compare::{self, Difference, Evidence};
+use crate::failure::{Failure, Kind};
+use crate::source::{Source, Wanted};
+use crate::store::{Head, Remote, Store};
+use crate::upload;
+
+/// After a client's write, an object up to this length is sent again sooner than it is downloaded and compared.
+const RESENT_LEN_MAX: u64 = 1 << 20;
+pub(crate) const CHANGED_KEY: &str = "the store would change this key, and write another object";
+const NEWER: &str = "the copy's object is newer than the source's";
+const ONLY_THERE: &str = "only the copy has it";
+const IMPORTED: &str = "it was imported from the copy's bucket, and has changed there since";
+
+/// A bucket and its copy.
+pub(crate) struct Link {
+    pub(crate) source: Arc<Source>,
+    pub(crate) remote: Remote,
+    /// What all keys of the rules begin with.
+    pub(crate) prefix: String,
+}
+
+/// Why a key is looked at.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Cause {
+    pub(crate) authority: Authority,
+    /// The version that was written.
+    pub(crate) written: Option<OrderKey>,
+    /// The copy cannot have that version, so asking for it would be wasted.
+    pub(crate) is_new: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Synced {
+    /// Nothing had to be written.
+    Unchanged,
+    /// An object of this length was sent.
+    Sent(u64),
+    /// The object was deleted, or its tags were set.
+    Changed,
+    /// It differs, and is left alone for this reason.
+    Held(&'static str),
+}
+
+impl Link {
+    pub(crate) fn new(source: Source, store: Arc<Store>) -> Self {
+        let source = Arc::new(source);
+        let rules = source.rules.rules.iter().filter(|rule| rule.is_enabled && rule.target == source.pair.target.name);
+        let prefix = rules.map(|rule| rule.prefix.as_str()).reduce(common_prefix).unwrap_or_default().to_owned();
+        Self { remote: Remote::of(store, &source), source, prefix }
+    }
+
+    pub(crate) async fn sync(&self, key: &str, cause: Cause) -> Result<Synced, Failure> {
+        match self.source.wanted(key)? {
+            Wanted::Nothing | Wanted::Unselected | Wanted::Kept => Ok(Synced::Unchanged),
+            Wanted::Object(object) => self.put(&object, cause).await,
+            Wanted::Gone(marker) => self.delete(key, marker.as_deref().map(|marker| &marker.row), cause).await,
+        }
+    }
+
+    pub(crate) async fn keeps_key(&self, key: &str, is_empty: bool) -> Result<bool, Failure> {
+        self.remote.keeps_key(key, is_empty, &self.prefix).await
+    }
+
+    /// The copy's object under a key that the source has deleted, if a rule selects it. Only the copy still has its tags.
+    pub(crate) async fn extra(&self, key: &str) -> Result<Option<Head>, Failure> {
+        let selects = |tags: &[_]| self.source.rules.rule_for(&self.source.pair.target.name, key, tags).is_some();
+        let copy = if self.keeps_key(key, true).await? { self.remote.head(key).await? } else { None };
+        let is_selected =
+            copy.is_some() && (selects(&[]) || (self.remote.store.has_tags && selects(&self.remote.tags(key).await?)));
+        Ok(copy.filter(|_| is_selected))
+    }
+
+    async fn put(&self, object: &CachedObject, cause: Cause) -> Result<Synced, Failure> {
+        let (source, remote, row) = (&*self.source, &self.remote, &object.row);
+        if !self.keeps_key(&object.key, row.len == 0).await? {
+            return Err(Failure::new(Kind::Refused, CHANGED_KEY));
+        }
+        let (authority, is_imported) = (authority_over(row, cause), row.attributes.imported.is_some());
+        if cause.is_new && cause.written == Some(row.order) && !is_imported {
+            return upload::send(source, remote, object).await.map(Synced::Sent);
+        }
+        let is_from_there = authority < Authority::Forced && self.is_from_there(row).await?;
+        let Some(copy) = remote.head(&object.key).await? else {
+            return if is_from_there {
+                Ok(Synced::Held(IMPORTED))
+            } else {
+                upload::send(source, remote, object).await.map(Synced::Sent)
+            };
+        };
+        let is_cheap =
+            cause.written.is_some() && authority > Authority::Careful && !is_imported && row.len <= RESENT_LEN_MAX;
+        let evidence = if is_cheap { Evidence::ETag } else { Evidence::ETagOrBytes };
+        if compare::has_same_bytes(source, remote, (object, &copy), evidence).await? {
+            match if is_from_there { None } else { compare::other_difference(remote, (object, &copy)).await? } {
+                None => return Ok(Synced::Unchanged),
+                Some(Difference::Tags) => {
+                    return remote.put_tags(&object.key, &row.attributes.tags).await.map(|()| Synced::Changed);
+                }
+                Some(_) => {}
+            }
+        } else if let Some(reason) = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms) {
+            return Ok(Synced::Held(reason));
+        }
+        upload::send(source, remote, object).await.map(Synced::Sent)
+    }
+
+    async fn delete(&self, key: &str, marker: Option<&ObjectRow>, cause: Cause) -> Result<Synced, Failure> {
+        let Some(copy) = self.extra(key).await? else { return Ok(Synced::Unchanged) };
+        let (authority, is_from_there) = match marker {
+            Some(row) => (authority_over(row, cause), self.is_from_there(row).await?),
+            None => (cause.authority, false),
+        };
+        match obstacle(authority, is_from_there, marker.map(ObjectRow::modified_ms), copy.modified_ms) {
+            Some(reason) => Ok(Synced::Held(reason)),
+            None => self.remote.delete(key).await.map(|()| Synced::Changed),
+        }
+    }
+
+    /// Whether an import brought this version from the copy's bucket, and nobody has changed it here. An import keeps the name of
+    /// a bucket.
+    async fn is_from_there(&self, row: &ObjectRow) -> Result<bool, Failure> {
+        let imported = row.attributes.imported.as_deref().filter(|imported| !imported.restored && !imported.changed);
+        match imported.and_then(|imported| imported.source.as_deref()) {
+            Some(name) if self.remote.bucket == self.source.pair.bucket => self.remote.is_named(name).await,
+            _ => Ok(false),
+        }
+    }
+}
+
+/// A write gives no authority to send an older version. That one shows only because of a later permanent deletion, which has its own.
+fn authority_over(row: &ObjectRow, cause: Cause) -> Authority {
+    if cause.authority == Authority::Normal && cause.written > Some(row.order) {
+        Authority::Careful
+    } else {
+        cause.authority
+    }
+}
+
+/// Why an object of the copy must not be replaced or deleted. `source_ms` is the time of the source's version or delete marker.
+fn obstacle(
+    authority: Authority,
+    is_from_there: bool,
+    source_ms: Option<u64>,
+    copy_ms: Option<u64>,
+) -> Option<&'static str> {
+    match (authority, source_ms) {
+        (Authority::Forced, _) => None,
+        _ if is_from_there => Some(IMPORTED),
+        (Authority::Normal, _) => None,
+        (Authority::Careful, None) => Some(ONLY_THERE),
+        // The copy's time is rounded down to a second.
+        (Authority::Careful, Some(source_ms)) => {
+            copy_ms.is_none_or(|copy_ms| copy_ms + 1000 > source_ms).then_some(NEWER)
+        }
+    }
+}
+
+fn common_prefix<'a>(a: &'a str, b: &'a str) -> &'a str {
+    let len = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
+    &a[..a.floor_char_boundary(len)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Authority::{Careful, Forced, Normal};
+    use super::*;
+
+    #[test]
+    fn a_careful_comparison_destroys_only_what_is_surely_older() {
+        assert_eq!(obstacle(Careful, false, Some(6000), Some(5000)), None);
+        assert_eq!(obstacle(Careful, false, Some(5999), Some(5000)), Some(NEWER));
+        assert_eq!(obstacle(Careful, false, Some(6000), None), Some(NEWER));
+        assert_eq!(obstacle(Careful, false, None, Some(5000)), Some(ONLY_THERE));
+        assert_eq!(obstacle(Normal, false, None, Some(5000)), None);
+        assert_eq!(obstacle(Normal, true, Some(6000), Some(5000)), Some(IMPORTED));
+        assert_eq!(obstacle(Forced, true, None, Some(5000)), None);
+    }
+
+    #[test]
+    fn a_common_prefix_ends_between_characters() {
+        assert_eq!([common_prefix("a/ä", "a/ö"), common_prefix("a/b", "a/"), common_prefix("", "a")], ["a/", "a/", ""]);
+    }
+}
