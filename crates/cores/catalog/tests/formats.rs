@@ -20,6 +20,7 @@ use crate::documented;
 
 const COMMANDS: &str = include_str!("../../../../docs/internals/formats/commands.md");
 const NOTIFICATIONS: &str = include_str!("../../../../docs/internals/formats/notifications.md");
+const REPLICATION: &str = include_str!("../../../../docs/internals/formats/replication.md");
 const CATALOG: &str = include_str!("../../../../docs/internals/formats/catalog.md");
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000_000_123);
@@ -362,6 +363,7 @@ fn computed(name: &str) -> Option<String> {
         "erasure-key" => erased(b'x').0,
         "erasure-value" => erased(b'x').1,
         "put-target" | "advance-target" | "put-rules" => encoded(notification(name)),
+        "put-store" | "put-copy" | "record-copy" => encoded(copy_in_store(name)),
         "open-bucket" => open_bucket(),
         "transact" => encoded(Op::Transact(transact())),
         "outcome-transacted" => hex(&minicbor::to_vec(transacted()).unwrap()),
@@ -419,6 +421,34 @@ fn notification(vector: &str) -> Op {
     }))
 }
 
+fn copy_in_store(vector: &str) -> Op {
+    use types::replication::{Authority, Configuration, Problem, Progress, Replicate, Rule, Step, Store};
+    let (target, bucket) = ("copy".to_owned(), "photos".to_owned());
+    Op::Notify(Box::new(match vector {
+        "put-store" => {
+            let store = Some(Box::new(Store { bucket: Some("b".into()), region: None, deletions: true }));
+            let (address, sealed) = ("http://a".into(), "sealed".into());
+            let target = notify::Target { name: target, address, buckets: vec![bucket], sealed, store };
+            Notify::PutTarget { target, start: notify::Cursor::default(), replaces: false }
+        }
+        "record-copy" => {
+            let (authority, since) = (Authority::Careful, Timestamp(7));
+            let problems = vec![Problem { key: "k".into(), reason: "r".into(), is_held: true, authority, since }];
+            let mut progress = Progress { token: 3, problems, ..Progress::default() };
+            progress.compare(authority, since);
+            Notify::Replicate(Replicate { bucket, target, step: Step::Record(1, Box::new(progress)) })
+        }
+        _ => {
+            let (id, priority, prefix) = ("r".into(), Some(1), "p/".into());
+            let rule = Rule { id, target, is_enabled: true, priority, prefix, delete_markers: true, ..Rule::default() };
+            return configure(BucketChange::Replication(Some(Configuration {
+                role: String::new(),
+                rules: vec![rule],
+            })));
+        }
+    }))
+}
+
 fn check(document: &str, at_least: usize) {
     let documented = documented::vectors(document);
     assert!(documented.len() >= at_least, "only {} vectors found", documented.len());
@@ -472,4 +502,9 @@ fn rows_of_another_version_or_with_bytes_left_over_are_refused() {
 #[test]
 fn the_notifications_document_and_the_code_agree() {
     check(NOTIFICATIONS, 3);
+}
+
+#[test]
+fn the_replication_document_and_the_code_agree() {
+    check(REPLICATION, 3);
 }

@@ -53,6 +53,7 @@ mod private_ca;
 mod readable;
 mod refusals;
 mod replace;
+mod replication;
 mod rescue;
 mod responses;
 mod restore_bucket;

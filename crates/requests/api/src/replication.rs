@@ -178,7 +178,7 @@ pub struct CheckPage {
     /// Objects that were written during the check, and are not copied yet.
     pub changed: u64,
     /// The keys whose copy is not as the rules demand.
-    pub differences: Vec<Difference>,
+    pub differences: Vec<KeyDifference>,
     /// Where the next page begins; `None` after the last.
     pub next: Option<String>,
     /// If present, the page could not be checked, and the other fields mean nothing.
@@ -187,7 +187,7 @@ pub struct CheckPage {
 
 /// A key whose copy is not as the rules demand.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Difference {
+pub struct KeyDifference {
     /// The key.
     pub key: String,
     /// What differs.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::replication::{Check, CheckPage, Difference as KeyDifference};
+use api::replication::{Check, CheckPage, KeyDifference};
 use async_recursion::async_recursion as boxed;
 use catalog::replication::{self, Pair};
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -22,6 +22,7 @@ mod multipart;
 mod notifications;
 mod objects;
 pub(crate) mod recovery;
+mod replication;
 mod retained;
 mod retries;
 mod rollbacks;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::replication::{BucketCopy, Check, CheckPage, Difference};
+use api::replication::{BucketCopy, Check, CheckPage, KeyDifference};
 use node::pacing::Backoff;
 use serde::Serialize;
 use serde_json::json;
@@ -28,7 +28,7 @@ struct Totals {
     kept: u64,
     changed: u64,
     different: u64,
-    differences: Vec<Difference>,
+    differences: Vec<KeyDifference>,
 }
 
 pub(super) async fn run(remote: &Remote, args: &ReplicationCheckArgs, console: Console) -> Result<Report, Failure> {
@@ -79,7 +79,7 @@ async fn check(remote: &Remote, copy: &BucketCopy, download: bool, console: Cons
             let page =
                 BACKOFF.retry(ATTEMPTS_MAX, |failure: &Failure| failure.exit == Exit::Unavailable, attempt).await;
             let page = page.inspect_err(|_| progress.hide())?;
-            for Difference { key, reason } in page.differences.iter().filter(|_| !console.json) {
+            for KeyDifference { key, reason } in page.differences.iter().filter(|_| !console.json) {
                 progress.above(|| console.line(&format!("{}: {}", escaped(key), escaped(reason))));
             }
             request.after = totals.add(page);

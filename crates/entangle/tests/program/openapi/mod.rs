@@ -38,6 +38,10 @@ async fn two_members_respond_as_described() {
     let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     client.send_ok(Request::new(Method::PUT, "/imported").query("versioning", "").body(versioning)).await.unwrap();
     client.put_object("photos", "hot", "read all the time").await.unwrap();
+    client.create_bucket("copied").await.unwrap();
+    let (_other, store) = crate::replication::store(&place).await;
+    let add = format!("replication add s3://copied {}/photos --name copy --store-credentials store", store.endpoint());
+    crate::scrub::succeeds(&place, &first, &add);
 
     let mut tour = Tour::start(&first).await;
     let recovery = place.run(&["seal", "recovery-key", "recovery.key"]).succeeded().unwrap();

@@ -53,7 +53,7 @@ const BARE: [(&str, &str, &str); 27] = [
     ("Get Put Delete", "BucketOwnershipControls", "/bkt?ownershipControls"),
     ("Get Put Delete", "BucketPolicy", "/bkt?policy"),
     ("Get", "BucketPolicyStatus", "/bkt?policyStatus"),
-    ("Get Delete", "BucketReplication", "/bkt?replication"),
+    ("Get Put Delete", "BucketReplication", "/bkt?replication"),
     ("Get Put", "BucketRequestPayment", "/bkt?requestPayment"),
     ("Get Delete", "BucketTagging", "/bkt?tagging"),
     ("Put", "BucketVersioning", "/bkt?versioning"),

@@ -7,12 +7,12 @@ use crate::client::{Client, Request, hex};
 use crate::encryption::md5;
 use crate::server::Server;
 
-const OBJECT: &str = "x-amz-server-side-encryption-customer";
+pub(crate) const OBJECT: &str = "x-amz-server-side-encryption-customer";
 const SOURCE: &str = "x-amz-copy-source-server-side-encryption-customer";
 const MARKER: &str = "a plain text that no disk may hold; ";
 
 /// Adds the key that consists of 32 times `byte`.
-fn keyed(request: Request, prefix: &str, byte: u8) -> Request {
+pub(crate) fn keyed(request: Request, prefix: &str, byte: u8) -> Request {
     request
         .header(&format!("{prefix}-algorithm"), "AES256")
         .header(&format!("{prefix}-key"), BASE64.encode([byte; 32]))

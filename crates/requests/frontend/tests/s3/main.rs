@@ -55,6 +55,7 @@ mod principals;
 mod proxies;
 mod published_policies;
 mod refusals;
+mod replication;
 mod round_trips;
 mod routing;
 mod server;

@@ -50,7 +50,6 @@ async fn a_missing_feature_names_its_replacement() {
     let logging = "<BucketLoggingStatus><LoggingEnabled><TargetBucket>bkt</TargetBucket><TargetPrefix>a</TargetPrefix>\
         </LoggingEnabled></BucketLoggingStatus>";
     for (request, advice) in [
-        (client.put("/bkt?replication").body("<ReplicationConfiguration/>"), "mc mirror --watch"),
         (client.put("/bkt?logging").body(logging), "--s3-access-log"),
         (client.post("/bkt/k?select&select-type=2").body("<SelectObjectContentRequest/>"), "DuckDB"),
         (client.get("/bkt/k?annotation"), "object tags"),
