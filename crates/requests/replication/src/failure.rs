@@ -70,6 +70,14 @@ impl Failure {
         Self { kind, text, response: None }
     }
 
+    /// Names the request that the store has refused, which says which right is missing.
+    pub(crate) fn of_request(self, name: &str) -> Self {
+        if self.kind != Kind::Refused {
+            return self;
+        }
+        Self { text: Self::new(self.kind, format!("{name}: {}", self.text)).text, ..self }
+    }
+
     pub(crate) fn status(&self) -> Option<u16> {
         self.response.as_ref().map(|(status, _)| *status)
     }

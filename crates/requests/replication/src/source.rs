@@ -12,6 +12,7 @@ use md5::{Digest as _, Md5};
 use node::memory::{Reservation, Transfer};
 use node::{CachedObject, Node, WriteError};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use types::Timestamp;
 use types::limits::INLINE_BODY_LEN_MAX;
 use types::replication::Configuration;
 
@@ -193,6 +194,12 @@ impl Source {
         };
         self.node.bucket(&self.pair.bucket)?.filter(is_same).ok_or_else(changed)
     }
+}
+
+/// When the rules, the target, the route or the history of the group last changed.
+pub(crate) fn last_change(node: &Node, pair: &Pair) -> Timestamp {
+    let changes = [pair.basis.takeover, node.last_move(&pair.bucket), Some(pair.defined.timestamp)];
+    changes.into_iter().flatten().fold(pair.basis.rules.timestamp, Ord::max)
 }
 
 pub(crate) fn len_of(range: &Range<u64>) -> u64 {

@@ -10,6 +10,8 @@ use types::notify::Target;
 use types::replication::{Problem, Progress};
 use types::state::{ReadError, StateRead};
 
+use crate::source::last_change;
+
 /// The targets that are stores.
 pub fn targets(node: &Node) -> Result<Vec<StoreTarget>, ReadError> {
     let describe = |Target { name, address, buckets, store, .. }| {
@@ -70,8 +72,7 @@ fn own_part(node: &Node, view: &dyn StateRead, row: &BucketRow, pair: Option<&Pa
     let is_described = stored.as_ref().is_some_and(|stored| pair.is_described_by(&stored.basis));
     let progress = stored.filter(|stored| pair.continues(&stored.basis)).unwrap_or_default();
     // Until the sender has begun the comparison that a new basis needs, that comparison waits.
-    let changes = [pair.basis.takeover, node.last_move(&pair.bucket), Some(pair.defined.timestamp)];
-    let changed = changes.into_iter().flatten().fold(pair.basis.rules.timestamp, Ord::max);
+    let changed = last_change(node, pair);
     // The ledger gets the changes of a rollback only as its job comes to them.
     let rollback = row.base().filter(|base| base.source == pair.bucket).map(|base| base.id.timestamp);
     let since = [progress.behind_since(), (!is_described).then_some(changed), rollback].into_iter().flatten().min();

@@ -93,13 +93,16 @@ async fn set_tag(client: &Client, key: &str, value: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_copy_follows_old_and_new_objects_and_a_check_finds_every_difference() {
     let ((server, client), (store, theirs)) = (Server::with_bucket().await, Server::with_bucket().await);
-    for key in ["gone", "old", "tagged", "a//../b c+ü"] {
+    put(&theirs, "early", "first").await;
+    for key in ["early", "gone", "old", "tagged", "a//../b c+ü"] {
         put(&client, key, "first").await;
     }
     add_store(&client, &store, json!({ "deletions": true, "test_prefix": "" })).await.expect_status(200);
     set_rules(&client, &[ALL]).await.expect_status(200);
     assert_eq!(client.head("/bkt/old").send().await.header(STATUS), "PENDING");
     assert!(await_copy(&client, |_| true).await["lag_ms"].as_u64() > Some(0));
+    // A deletion between the rule and the start of its sender is passed on too.
+    client.delete("/bkt/early").send().await.expect_status(204);
     let _sending = send(&server);
     drain(&client).await;
     assert_eq!(client.get("/bkt/old").send().await.header(STATUS), "COMPLETED");
@@ -186,7 +189,7 @@ async fn only_what_the_rules_select_leaves_and_no_permanent_deletion() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_object_with_sse_kms_leaves_only_on_request() {
-    let ((_service, server, client), (store, theirs)) = (crate::kms::start(0).await, Server::with_bucket().await);
+    let ((_service, server, client), (store, theirs)) = (crate::kms::start(60).await, Server::with_bucket().await);
     crate::kms::with_key(client.put("/bkt/secret"), "red").body("plain").send().await.expect_status(200);
     add_store(&client, &store, json!({})).await.expect_status(200);
     set_rules(&client, &[ALL]).await.expect_status(200);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::replication::{self, Pair};
+use futures::future::OptionFuture;
 use node::watch::{Watch, WatchError, WatchFrom};
 use node::{Node, WriteError};
 use parking_lot::Mutex;
@@ -24,7 +25,7 @@ use types::state::ReadError;
 use types::{OrderKey, Outcome};
 
 use crate::failure::{Failure, Kind};
-use crate::source::{Budget, CONFIRMED_FOR, Source};
+use crate::source::{Budget, CONFIRMED_FOR, Source, last_change};
 use crate::store::Store;
 use crate::sync::Link;
 use crate::walk;
@@ -99,7 +100,10 @@ async fn take_over(
     let stored = node.read_rows(|rows| replication::progress(rows, &pair.bucket, &pair.target.name))?;
     let (token, now) = (stored.as_ref().map_or(0, |stored| stored.token), node.now());
     let is_described = stored.as_ref().is_some_and(|stored| pair.is_described_by(&stored.basis));
-    let mut progress = stored.filter(|stored| pair.continues(&stored.basis)).unwrap_or_default();
+    let stored = stored.filter(|stored| pair.continues(&stored.basis));
+    // A careful comparison would hold what clients have deleted between the change of the basis and now.
+    let start = stored.is_none().then(|| last_change(node, pair));
+    let mut progress = stored.unwrap_or_default();
     if !is_described {
         progress.compare(Authority::Careful, now);
     }
@@ -113,13 +117,17 @@ async fn take_over(
             Err(error) => return Err(error.into()),
         }
     }
-    let from_now = node.watch_for_copy(&pair.bucket, WatchFrom::Now).await?;
-    let end = from_now.cursor();
+    let earlier = OptionFuture::from(start.map(|start| node.watch_for_copy(&pair.bucket, WatchFrom::After(start))));
+    let fresh = match earlier.await {
+        Some(Ok(watch)) => watch,
+        _ => node.watch_for_copy(&pair.bucket, WatchFrom::Now).await?,
+    };
+    let end = fresh.cursor();
     if let Some(comparison) = progress.comparison.as_mut().filter(|comparison| comparison.position.is_none()) {
         (comparison.position, progress.compared) = (Some(Position::default()), end.timestamp);
     }
     if resumed.is_none() {
-        (progress.cursor, progress.copied, progress.waiting_since) = (Some(end), OrderKey::block(end.timestamp), None);
+        (progress.cursor, progress.copied, progress.waiting_since) = (Some(end), OrderKey::block(end.timestamp), start);
     }
     if let Some(trouble) = trouble {
         progress.trouble = Some(trouble[..trouble.floor_char_boundary(NOTE_LEN_MAX)].to_owned());
@@ -127,7 +135,7 @@ async fn take_over(
     }
     let progress = Progress { token: rand::random::<u64>() | 1, basis: pair.basis.clone(), ..progress };
     let is_recorded = Recorder { node, pair, token }.write(progress.clone()).await?;
-    Ok(is_recorded.then(|| (progress, resumed.unwrap_or(from_now), token != 0)))
+    Ok(is_recorded.then(|| (progress, resumed.unwrap_or(fresh), token != 0)))
 }
 
 /// Gives up the changes that wait in the ledger. A comparison finds them instead.

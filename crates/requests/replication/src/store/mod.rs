@@ -257,7 +257,11 @@ impl Remote {
 impl Pass<'_> {
     /// Sends a request, and reads the whole response.
     pub(crate) async fn call(&self, request: Request) -> Result<(HeaderMap, Bytes), Failure> {
-        let mut response = self.note(self.remote.store.client.send_ok(self.prepare(request).await?).await)?;
+        let subresource = request.query.iter().find(|(name, _)| matches!(&**name, "tagging" | "uploads" | "list-type"));
+        let name =
+            format!("{}{}", request.method, subresource.map(|(name, _)| format!(" ?{name}")).unwrap_or_default());
+        let sent = self.remote.store.client.send_ok(self.prepare(request).await?).await;
+        let mut response = self.note(sent).map_err(|failure| failure.of_request(&name))?;
         let headers = std::mem::take(&mut response.headers);
         Ok((headers, response.bytes(DOCUMENT_LEN_MAX).await?))
     }

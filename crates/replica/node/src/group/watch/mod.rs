@@ -23,6 +23,7 @@ use ledger::Position;
 use ledger::position::{PositionError, Tokens};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
+use types::Timestamp;
 use types::limits::{WATCH_LOOKS_MAX, WATCHERS_MAX};
 use types::notify::Cursor;
 
@@ -32,6 +33,7 @@ use crate::group::ledger::Ledger;
 use crate::group::ledger::demand::Hurry;
 use crate::group::readiness::PublishedReadiness;
 use crate::host::Host;
+use crate::replica::log::Files;
 use crate::replica::overlay::Overlay;
 use look::{Filter, Found, LookError};
 use tail::{Listener, Tail, Taken};
@@ -56,6 +58,8 @@ pub enum WatchFrom {
     Position(String),
     /// After a position that [`Watch::cursor`] returned at any node of the group.
     Cursor(Cursor),
+    /// With the first change after this time. It continues after a loss, as from a cursor.
+    After(Timestamp),
 }
 
 /// Why there is no watch, or none any more.
@@ -206,7 +210,7 @@ impl Watchers {
         let (tokens, expired) = (Tokens::new(&self.origin), self.ledger.expired().map_err(WriteError::unreadable)?);
         let gaps_end = self.ledger.gaps_end().map_err(WriteError::unreadable)?;
         let skips_until = match from {
-            WatchFrom::Cursor(_) => u64::MAX,
+            WatchFrom::Cursor(_) | WatchFrom::After(_) => u64::MAX,
             WatchFrom::Beginning => self.ledger.head().size,
             WatchFrom::Now | WatchFrom::Position(_) => 0,
         };
@@ -218,6 +222,12 @@ impl Watchers {
             WatchFrom::Cursor(Cursor { index, timestamp }) if index >= expired => Position { index, timestamp },
             // The retention waits for targets, so only one that was sent back to older events begins here.
             WatchFrom::Cursor(_) => look::position(&self.ledger.log, expired)?,
+            WatchFrom::After(time) => {
+                let (end, log) = (self.sealed().await?.index, &self.ledger.log);
+                let first = Files(log).partition_point(0..end, |entry| entry.order.timestamp <= time);
+                let first = first.map_err(|error| WatchError::Read(error.to_string()))?;
+                self.unexpired(look::position(log, first)?, true)?
+            }
             WatchFrom::Beginning => look::position(&self.ledger.log, expired.max(gaps_end))?,
         };
         // A stream cannot say why it ends, so its client learns of a lost change when it reconnects in front of it.
