@@ -2,7 +2,6 @@
 
 import http.server
 import queue
-import subprocess
 import threading
 from pathlib import Path
 
@@ -15,12 +14,10 @@ from contents import (
     fill_a_segment,
     store_photos,
 )
-from harness import peers, processes
 from harness.polling import until
-from harness.ports import free_port
-from harness.signing import Account
 from machines import MEMBERS, PATIENCE_S, Machines, mount, system
 from reader import Reader
+from stores import MINIO_KEYS, minio_at, wait_for_state
 
 # The last line that a node prints at its start.
 LISTENING = "aws s3 mb"
@@ -127,25 +124,24 @@ def mesh(reader: Reader, machines: Machines) -> None:
 
 def migrate(reader: Reader, machines: Machines) -> None:
     machines.form(1)
-    directory, source = machines.directory, Account(free_port(), "source", "source-secret")
-    address = f"127.0.0.1:{source.port}"
-    reader.values["https://minio.example.org"] = f"http://{address}"
-    reader.variables = {"ENTANGLE_SOURCE_ACCESS_KEY": source.access_key, "ENTANGLE_SOURCE_SECRET_KEY": source.secret_key}
-    alias = processes.environment({"MC_HOST_old": f"http://{source.access_key}:{source.secret_key}@{address}"})
-
-    def mc(command: str, content: bytes = b"") -> None:
-        subprocess.run(["mc", "--quiet", "--config-dir", "mc", *command.split()], input=content, cwd=directory, env=alias, check=True)
-
-    with peers.serving(source, directory / "minio.log", peers.minio(source, [directory / "minio"], directory / "certs")):
+    with minio_at("https://minio.example.org", "old", machines) as mc:
+        reader.variables = dict(zip(("ENTANGLE_SOURCE_ACCESS_KEY", "ENTANGLE_SOURCE_SECRET_KEY"), MINIO_KEYS, strict=True))
         mc("mb old/photos")
         for target in PHOTOS:
             mc(f"pipe old{target}", body(target))
         mc("admin user add old photo-app photo-secret")
         mc("admin policy attach old readwrite --user photo-app")
         mc("admin cluster iam export old")
+        reader.run("replication status", shows="up to date", wait=True)
+        check_photos(machines)
+        application = ("photo-app", "photo-secret")
+        machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"), keys=application)
+        machines.s3("DELETE", "/photos/index.txt", keys=application, status=204)
+        wait_for_state(machines, "up to date")
         reader.finish()
-    check_photos(machines)
-    machines.s3("GET", "/photos/index.txt", keys=("photo-app", "photo-secret"))
+        assert mc("cat old/photos/2026/owl.jpg") == body("owl")
+        assert mc("cat old/photos/2026/fox.jpg") == body("/photos/2026/fox.jpg")
+        assert b"index.txt" not in mc("ls old/photos")
 
 
 def moves(reader: Reader, machines: Machines) -> None:

@@ -27,6 +27,8 @@ class Machines(Cluster):
         self.builds: dict[str, Path] = {}
         self.node_variables = {"ENTANGLE_LOG_FORMAT": "human"}
         self.advertised_port = 9700
+        # The real URL of each other store that a page names.
+        self.stores: dict[str, str] = {}
         system("ip", "link", "set", "lo", "up")
         names = "127.0.0.1 localhost docs.localhost\n"
         for name in REGIONS:
@@ -46,7 +48,7 @@ class Machines(Cluster):
             table[f"https://{name}.example.org:9000"] = self.url(name)
             table[f"https://{name}.example.org:9600"] = f"http://{address(name)}:9600"
         table |= {"https://app.example.org": "http://127.0.0.1:8000", "https://witness.example.org": "http://127.0.0.1:9800"}
-        return table | {REPOSITORY: str(self.directory / "repository")}
+        return table | self.stores | {REPOSITORY: str(self.directory / "repository")}
 
     def prepare(self, name: str) -> None:
         """Installs a host with a settings file of its own, which older releases can read too, and starts nothing."""
