@@ -180,6 +180,27 @@ def receipts(reader: Reader, machines: Machines) -> None:
     machines.s3("PUT", "/notes/hello.txt", b"hello\n")
 
 
+def replication(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    machines.run("bucket", "create", "logs")
+    for target in ("/logs/audit.log", "/logs/debug.log"):
+        machines.s3("PUT", target, body(target))
+    with minio_at("https://s3.example.org", "offsite", machines) as mc:
+        mc("mb --with-versioning offsite/photos-copy offsite/logs")
+        reader.run("replication status", shows="up to date", wait=True)
+        reader.run("replication check", shows="Equal")
+        reader.run("put-bucket-replication")
+        wait_for_state(machines, "up to date", "logs")
+        assert mc("find offsite/logs").split() == [b"offsite/logs/audit.log"]
+        mc("pipe offsite/photos-copy/index.txt", b"newer than its source")
+        machines.run("replication", "resync", "photos")
+        wait_for_state(machines, "held")
+        reader.run("--overwrite")
+        wait_for_state(machines, "up to date")
+        for target in PHOTOS:
+            assert mc(f"cat offsite/photos-copy{target.removeprefix('/photos')}") == body(target), target
+
+
 def sealing(reader: Reader, machines: Machines) -> None:
     machines.use_key_service()
     machines.form()
@@ -263,6 +284,7 @@ SCENARIOS = {
     "receipts.md": receipts,
     "receipts.md#witnesses": witnesses,
     "receipts.md#the-archive": archive,
+    "replication.md": replication,
     "single-node.md": with_its_own_node,
     "sites.md": in_one_shell,
     "sites.md#two-data-centres": two_centres,
