@@ -40,6 +40,7 @@ growth              -               backup, erasure, deletion, listing, a return
 rebuild             minio           the rate at which a lost member is rebuilt, and a lost disk against MinIO
 groups              -               one group against four that share a bucket
 moves               checker,sdk     a million objects moved and split under load, against rclone sync
+replication         minio,rclone    the delay of copies in MinIO, a rule's cost for writes, and the first copy against rclone
 qkd                 -               write throughput with and without QKD keys
 sse-kms             -               SSE-KMS with a warm key cache, against SSE-S3
 minio               minio,seaweedfs objects of three sizes and short ranges at one node, against MinIO and SeaweedFS
@@ -89,6 +90,7 @@ provide() {
     seaweedfs) find_seaweedfs && export ENTANGLE_WEED=$weed ;;
     apps) bash "$bench/../tests/clients/install.sh" restic rclone tables ;;
     sdk) bash "$bench/../tests/clients/install.sh" boto3 rclone ;;
+    rclone) find_rclone && export ENTANGLE_RCLONE=$rclone ;;
     garage) find_garage && export ENTANGLE_GARAGE=$garage ;;
     plots)
         if [[ -x $tools/plots/bin/python ]] || { python3 -m venv "$tools/plots" && "$tools/plots/bin/pip" install --quiet matplotlib==3.11.2; }; then

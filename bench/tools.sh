@@ -59,3 +59,11 @@ find_seaweedfs() {
         micromamba create --yes --quiet --prefix "$tools/seaweedfs" --channel conda-forge seaweedfs </dev/null >&2
     fi
 }
+
+# Sets $rclone in the same way. One on the PATH is not used, because distributions ship much older versions.
+find_rclone() {
+    rclone=${ENTANGLE_RCLONE:-$tools/rclone/bin/rclone}
+    if [[ -z ${ENTANGLE_RCLONE:-} && ! -x $rclone ]]; then
+        micromamba create --yes --quiet --prefix "$tools/rclone" --channel conda-forge rclone </dev/null >&2
+    fi
+}
