@@ -10,7 +10,7 @@ use super::kinds::{Class, KINDS, Kind};
 /// What can be in use when a command is sent: in its bucket, and in the cluster.
 const FEATURES: &str = "versioning suspended large multipart tags acls locks encryption lifecycle policies snapshots \
     windows forks imported cluster groups shards disks codes vaults gateways events faults interrupted repeated \
-    kms customer-keys sealed key-outage slow-disks regions arbiters grown";
+    kms customer-keys sealed key-outage slow-disks regions arbiters grown replication target-outage";
 
 /// The pairs that have met. A file of them has one pair on each line, so files can be concatenated.
 #[derive(Default, Debug)]

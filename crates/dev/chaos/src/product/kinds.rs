@@ -43,8 +43,11 @@ pub(super) const LATEST_FEATURES: [&str; 4] = ["clients", "leaks", "restores", "
 pub(super) const SITE_FEATURES: [&str; 2] = ["regions", "arbiters"];
 /// The same holds for this feature, which only a grown layout with several members has.
 pub(super) const CATCH_UP: &str = "catch-up";
+/// The same holds for this feature. A plan with any of its steps copies `main` and `side` from the start.
+pub(super) const REPLICATION: &str = "replication";
 
 const BUCKET: Argument = ("bucket", "", "main main main side side fork");
+const REPLICATED: Argument = ("bucket", "", "main main side");
 const KEY: Argument = ("key", "", "0 0 1 2");
 const ACTOR: Argument = ("as", "keys", "admin admin admin admin owner owner owner writer writer reader anonymous");
 const SIZE: Argument = ("size", "", "small small large");
@@ -86,7 +89,7 @@ const BACKED_UP: Argument = ("backup", "backups", "no no yes");
 /// The seed of a step that draws its own requests.
 const ORDER: Argument = ("order", "", "0 1 2 3 4 5 6 7 8 9");
 
-/// Selects one of the regions whose loss is survived.
+/// Selects one of the regions whose loss is survived, or one of a bucket's groups.
 const CHOICE: Argument = ("choice", "", "0 1 2");
 /// The survivor of a rescue. With `arbiter-and-disks`, the rescue also gets the directories of the other members.
 const SURVIVOR: Argument = ("from", "arbiters", "any any arbiter arbiter-and-disks");
@@ -146,6 +149,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("lifecycle", Setting, "lifecycle", 3, &[BUCKET, ("expire", "", "current noncurrent")]),
         kind("recreate-bucket", Setting, "buckets", 3, &[BUCKET, ("as", "keys", "admin owner owner"), ("empty", "", "yes yes no")]),
         kind("read-events", Setting, "events", 3, &[]),
+        kind("check-copies", Setting, REPLICATION, 6, &[]),
         kind("race-copies", Setting, "copies", 2, &[SIZE, ENCRYPT, ("by", "", "copy transaction")]),
         kind("odd-keys", Setting, "clients", 1, &[ORDER]),
         kind("mirror", Setting, "clients", 1, &[ORDER, ("versioning", "", "yes yes no")]),
@@ -192,6 +196,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("restore-busy", CalmOperator, "restores", 2, &[NODE, ("into", "", "new recreated source"), ("locks", "", "yes no"), ("killed", "", "no yes"), ("imported", "import", "no yes yes"), ("kms", "kms", "no yes yes"), ("customer-key", "customer-keys", "no yes")]),
         kind("restore-old-root", CalmOperator, "restores", 1, &[("rule", "", "removed replaced")]),
         kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard returned")]),
+        kind("restore-behind-copy", CalmOperator, REPLICATION, 1, &[NODE]),
         kind("overtake-backup", CalmOperator, "rescues", 1, &[]),
         kind("lose-bodies", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, ("how", "", "flip delete")]),
         kind("rot-journals", CalmOperator, "rescues", 1, &[NODE]),
@@ -223,6 +228,8 @@ pub(super) static KINDS: &[Kind] = {
         kind("slow-vault", Fault, "slow-disks", 2, &[NODE, DISK, FLUSH]),
         kind("key-outage", Fault, "kms", 3, &[("outage", "", "stopped stopped disabled")]),
         kind("start-without-key-service", Fault, "sealing", 1, &[NODE]),
+        kind("target-outage", Fault, REPLICATION, 4, &[REPLICATED, KEY, ("how", "", "down throttled flaky")]),
+        kind("kill-sender", Fault, REPLICATION, 2, &[REPLICATED, CHOICE]),
         kind("heal", Fault, "", 6, &[]),
     ]
 };

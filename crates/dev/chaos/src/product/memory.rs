@@ -10,6 +10,7 @@ use super::deployment::Deployment;
 use super::deployment::s3::Reply;
 use super::model::Model;
 use super::model::object::Version;
+use super::relay::Relay;
 
 #[derive(Default)]
 pub(super) struct Memory {
@@ -48,6 +49,17 @@ pub(super) struct Memory {
     pub(super) movers: BTreeSet<String>,
     /// The OpenID provider of the consoles.
     pub(super) issuer: Option<Issuer>,
+    /// Present in a plan with the feature `replication`.
+    pub(super) target: Option<Target>,
+}
+
+/// The store that has the copies of buckets.
+pub(super) struct Target {
+    pub(super) store: Deployment,
+    /// The cluster reaches the store only through this.
+    pub(super) relay: Relay,
+    /// Whether the rules select SSE-KMS objects.
+    pub(super) has_kms: bool,
 }
 
 pub(super) struct Erasure {

@@ -13,6 +13,7 @@ mod memory;
 mod model;
 mod plan;
 mod receipts;
+mod relay;
 mod run;
 mod shrink;
 mod steps;

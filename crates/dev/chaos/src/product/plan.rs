@@ -7,7 +7,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, ensure};
 use bench::random::Random;
 
-use super::kinds::{CATCH_UP, KINDS, Kind, LATER_FEATURES, LATEST_FEATURES, LAYOUT, SITE_FEATURES};
+use super::kinds::{CATCH_UP, KINDS, Kind, LATER_FEATURES, LATEST_FEATURES, LAYOUT, REPLICATION, SITE_FEATURES};
 
 /// A layout and steps. A step names its bucket, snapshot or node by role, so every sublist is a valid plan too.
 #[derive(Clone, PartialEq, Debug)]
@@ -28,10 +28,12 @@ impl Plan {
         let percent = 45 + random.below(50);
         let mut features = all.clone();
         let (mut later, mut of_sites) = (Random::new(!seed), Random::new(seed ^ (1 << 62)));
-        let mut latest = Random::new(seed ^ (1 << 61));
+        let (mut latest, mut of_replication) = (Random::new(seed ^ (1 << 61)), Random::new(seed ^ (1 << 60)));
         features.retain(|feature| {
             let source = if *feature == CATCH_UP {
                 return true;
+            } else if *feature == REPLICATION {
+                &mut of_replication
             } else if LATER_FEATURES.contains(feature) {
                 &mut later
             } else if LATEST_FEATURES.contains(feature) {

@@ -15,6 +15,7 @@ use super::model::object::{Encryption, Lock, Origin, Version};
 use super::model::verdict::Checked;
 use super::plan::{Plan, Step};
 use super::receipts::Receipts;
+use super::relay::Mode;
 use super::webhook::Webhook;
 
 /// Larger bodies are stored on disks or in vaults.
@@ -65,6 +66,11 @@ impl Run {
         false
     }
 
+    /// Whether the layout or a step that has not begun uses a feature.
+    pub(super) fn uses(&self, feature: &str) -> bool {
+        self.layout.uses(feature) || self.queue.iter().any(|(_, step)| step.uses(feature))
+    }
+
     /// The bucket that has a role. `fork` is the newest fork, or else the imported bucket, or else `main`.
     pub(super) fn bucket(&self, role: &str) -> String {
         let newest = |prefix: &str| self.model.buckets.keys().rfind(|name| name.starts_with(prefix)).cloned();
@@ -111,6 +117,7 @@ impl Run {
             ("slow-disks", live.faults.iter().any(|fault| matches!(fault.damage, Damage::Slow(..)))),
             ("sealed", live.seal.is_some()),
             ("key-outage", live.outage().is_some()),
+            ("target-outage", self.memory.target.as_ref().is_some_and(|target| target.relay.mode() != Mode::Up)),
             ("interrupted", matches!(step.get("run"), "interrupt" | "crash")),
             ("repeated", step.get("run") == "twice"),
         ];
@@ -126,7 +133,7 @@ impl Run {
     }
 }
 
-fn features_of(bucket: &Bucket) -> [(&'static str, bool); 16] {
+fn features_of(bucket: &Bucket) -> [(&'static str, bool); 17] {
     let any = |test: fn(&Version) -> bool| bucket.all_versions().any(test);
     [
         ("versioning", bucket.versioning == Versioning::Enabled),
@@ -145,5 +152,6 @@ fn features_of(bucket: &Bucket) -> [(&'static str, bool); 16] {
         ("snapshots", bucket.points.iter().any(|point| !point.is_time())),
         ("windows", bucket.has_window),
         ("shards", bucket.is_sharded),
+        ("replication", bucket.copy.is_some()),
     ]
 }

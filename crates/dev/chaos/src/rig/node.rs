@@ -375,7 +375,7 @@ fn output(mut command: Command) -> anyhow::Result<String> {
 }
 
 /// A TCP port that was free a moment ago.
-fn free_tcp_port(seed: u64) -> u16 {
+pub(crate) fn free_tcp_port(seed: u64) -> u16 {
     free_port(seed, |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
 }
 

@@ -43,7 +43,7 @@ impl Deployment {
     pub(crate) fn command(&self, member: usize, line: &str) -> Command {
         let Member { node, group, .. } = &self.members[member];
         let mut command = node.command();
-        command.arg("--json").env("ENTANGLE_ENDPOINT", node.endpoint());
+        command.arg("--json").env("ENTANGLE_ENDPOINT", self.command_endpoint(member));
         let expand = |word: &str| word.strip_prefix("~/").map_or(word.into(), |path| self.make.folder.join(path));
         command.args(line.split_whitespace().map(expand));
         // Without the service, a node can be restored only with plain keys.
@@ -56,13 +56,19 @@ impl Deployment {
             balancer.set_backends(
                 serving.filter(|other| other.group == *group).map(|other| other.node.endpoint()).collect(),
             );
-            command.env("ENTANGLE_ENDPOINT", &balancer.endpoint);
         }
         let is_proxied = self.balancers.is_some() || self.make.environment.contains_key(TRUSTED_PROXIES);
         if is_proxied && line.starts_with("disk ") {
             command.args(["--node", &node.name()]);
         }
         command
+    }
+
+    /// Where the commands for a member go: to the balancer of its group, or else to the member.
+    pub(crate) fn command_endpoint(&self, member: usize) -> String {
+        let Member { node, group, .. } = &self.members[member];
+        let balancer = self.balancers.as_ref().and_then(|balancers| balancers.get(group));
+        balancer.map_or_else(|| node.endpoint(), |balancer| balancer.endpoint.clone())
     }
 
     /// Runs a command, again if the cluster is unavailable.

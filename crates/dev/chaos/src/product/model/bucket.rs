@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::object::{Encryption, Lock, NULL, Object, Origin, Retention, Version};
+use super::replication::BucketCopy;
 use super::verdict::Verdict;
 
 /// Lifecycle rules apply to the keys below this prefix.
@@ -28,6 +29,8 @@ pub(crate) struct Bucket {
     pub(crate) is_rolling_back: bool,
     /// A lifecycle rule has been due.
     pub(crate) has_expired: bool,
+    /// Of a bucket that is replicated.
+    pub(crate) copy: Option<BucketCopy>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -238,6 +241,9 @@ impl Bucket {
     }
 
     fn store(&mut self, key: &str, version: Version) {
+        if let Some(copy) = self.copy.as_mut().filter(|_| version.encryption != Encryption::Customer) {
+            copy.selected.extend(version.size.map(|size| (key.to_owned(), size)));
+        }
         match (self.versioning, version.size) {
             (Versioning::Off, None) => self.object(key).versions.clear(),
             (Versioning::Off, Some(_)) => self.object(key).push(Version { id: Some(NULL.to_owned()), ..version }),

@@ -9,6 +9,7 @@ pub(super) mod backup;
 pub(super) mod bucket;
 pub(super) mod events;
 pub(super) mod object;
+pub(super) mod replication;
 pub(super) mod sites;
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use super::keys::write_private;
 use super::operate::{operate, operate_at};
 use super::scratch::Scratch;
-use super::{sealing, storage};
+use super::{replication, sealing, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::cli::{Ran, UNVERIFIED, texts};
 use crate::product::deployment::s3::{delete, get};
@@ -137,6 +137,7 @@ fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
         let checked = compare(&mut copy, backup, (name, name))?;
         run.note(name, checked);
     }
+    replication::check_quarantine(run, &mut copy)?;
     audit::everything(run, Depth::Sample)
 }
 
@@ -166,8 +167,11 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
     restore_node(run, step, backup, group, (&node, site), token.as_deref())?;
     let had_gateway = run.live.gateway.take().is_some();
     let mut old: Vec<Member> = run.live.members.extract_if(.., |member| member.group == group).collect();
-    if !step.has("alive") {
+    if step.has("alive") {
+        replication::allow_holding(run);
+    } else {
         old.clear();
+        replication::before_takeover(run, group)?;
     }
     if step.get("mounted") == "no" {
         start_unmounted(run, node, group, site)?;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use client::Request;
 use serde_json::json;
 
-use super::objects;
+use super::{objects, replication};
 use crate::product::audit;
 use crate::product::deployment::key_service::OBJECT_KEY;
 use crate::product::deployment::s3::{Headers as _, delete, get, put};
@@ -85,7 +85,8 @@ pub(super) fn recreate(run: &mut Run, step: &Step) -> Result<()> {
     if actor == ADMIN && !run.model.buckets[&name].is_sharded {
         run.model.bucket(&name).location = run.live.groups()[1..].last().cloned();
     }
-    create(run, &name, actor)
+    create(run, &name, actor)?;
+    replication::renew_rule(run, &name)
 }
 
 pub(super) fn toggle_versioning(run: &mut Run, step: &Step) -> Result<()> {
@@ -161,7 +162,8 @@ pub(super) fn skip_days(run: &mut Run) -> Result<()> {
         ruled.push(name.clone());
     }
     run.live.stop_for(2 * DAY)?;
-    run.memory.sources.values_mut().try_for_each(|source| source.reboot(|_| Ok(())))?;
+    let target = run.memory.target.as_mut().map(|target| &mut target.store);
+    run.memory.sources.values_mut().chain(target).try_for_each(|store| store.reboot(|_| Ok(())))?;
     run.memory.writes.clear();
     run.model.day += 2;
     run.model.buckets.values_mut().for_each(|bucket| bucket.skip_days());

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{backups, buckets, history, moves, objects, sealing, storage};
+use super::{backups, buckets, copy_checks, history, moves, objects, sealing, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::SEGMENT_ENTRIES;
@@ -37,6 +37,7 @@ pub(super) fn check(run: &mut Run) -> Result<()> {
     erasures(run)?;
     audit::everything(run, Depth::Full)?;
     audit::events(run)?;
+    copy_checks::check_all(run)?;
     grown_objects(run)?;
     backups::check_all(run)?;
     let checked = run.receipts.check_ledgers(&mut run.live)?;

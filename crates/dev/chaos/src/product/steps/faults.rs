@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use testkit::flushes::HUNG;
 
 use super::storage::CODE_DISKS;
-use super::{operate, sealing};
+use super::{operate, replication, sealing};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::cli::items;
@@ -28,6 +28,7 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
     let (damage, figure) = match step.kind.name {
         "heal" => {
             run.live.end_outage();
+            replication::end_outage(run)?;
             return run.live.heal();
         }
         "key-outage" => return audit::everything(run, Depth::Sample),

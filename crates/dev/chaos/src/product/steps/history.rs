@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 
-use super::buckets;
 use super::keys::write_private;
 use super::operate::{conclude, operate, operate_at};
+use super::{buckets, replication};
 use crate::product::audit;
 use crate::product::deployment::cli::{items, texts};
 use crate::product::deployment::s3::{CUSTOMER_KEY, content, get};
@@ -184,6 +184,7 @@ pub(super) fn erase(run: &mut Run, step: &Step) -> Result<()> {
         run.model.erase(&name, step.number("key"));
         run.memory.uploads.retain(|pending| pending.upload.key != key);
         run.memory.writes.retain(|sent| sent.key != key);
+        replication::follow_erasure(run, &name, &key, &ran)?;
         let ids = items(&ran.json["others"]).iter().chain([&ran.json["erasure"]]).filter_map(|id| id.as_str());
         run.memory.erasures.push(Erasure { bucket: name, key, ids: ids.map(str::to_owned).collect() });
     }

@@ -42,6 +42,9 @@ pub(super) fn import(run: &mut Run, step: &Step) -> Result<()> {
     let mut checks = Vec::new();
     for key in bucket.objects.keys().chain(listing.keys()).cloned().collect::<BTreeSet<_>>() {
         let offered = run.memory.offered.entry((number, key.clone())).or_default();
+        if let Some(copy) = &mut bucket.copy {
+            copy.selected.extend(offered.iter().map(|size| (key.clone(), *size)));
+        }
         checks.push(bucket.object(&key).import(number, offered, listing.get(&key).map_or(&[], Vec::as_slice)));
     }
     for version in bucket.objects.values_mut().flat_map(|object| &mut object.versions) {

@@ -6,6 +6,7 @@ mod backups;
 mod buckets;
 mod busy_restores;
 mod catch_up;
+mod copy_checks;
 mod delays;
 mod end;
 mod faults;
@@ -24,6 +25,7 @@ mod operate;
 mod races;
 mod regions;
 mod repeated_restores;
+mod replication;
 mod rescues;
 mod scratch;
 mod sealing;
@@ -38,7 +40,7 @@ use anyhow::{Result, bail};
 use super::audit::{self, Depth};
 use super::deployment::key_service::Outage;
 use super::deployment::{ROOT, TRUSTED_PROXIES};
-use super::kinds::Class;
+use super::kinds::{Class, REPLICATION};
 use super::model::access::{ADMIN, GRANTS};
 use super::model::sites::{Site, Sites};
 use super::model::verdict::{Check, Violation};
@@ -79,6 +81,8 @@ fn set_up(run: &mut Run) -> Result<()> {
     let (day_s, now_s) = (buckets::DAY.as_secs(), SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
     clock::advance(Duration::from_secs(day_s - now_s % day_s + 3600))?;
     let layout = run.layout.clone();
+    // Before the cluster gets its settings, so that the other store needs no key service.
+    let store = run.uses(REPLICATION).then(|| run.live.beside("target")).transpose()?;
     let has_single_node = layout.number("members") == 1 || layout.number("groups") > 1;
     run.live.make.disks =
         if layout.has("code") && has_single_node { storage::CODE_DISKS } else { layout.number("disks") };
@@ -113,15 +117,15 @@ fn set_up(run: &mut Run) -> Result<()> {
         let side = run.model.bucket("side");
         (side.location, side.is_sharded) = (Some("wide".to_owned()), true);
     }
-    ["main", "side"].iter().try_for_each(|name| buckets::create(run, name, ADMIN))
+    ["main", "side"].iter().try_for_each(|name| buckets::create(run, name, ADMIN))?;
+    store.map_or(Ok(()), |store| replication::set_up(run, store))
 }
 
 /// Starts the first node with only the settings that the plan needs, so that other plans also run on earlier releases.
 fn bootstrap(run: &mut Run, site: Site) -> Result<()> {
-    let uses = |feature| run.layout.uses(feature) || run.queue.iter().any(|(_, step)| step.uses(feature));
-    let (has_kms, has_sealing) = (uses("kms"), uses("sealing"));
-    run.live.make.can_delay_flushes |= uses("slow-disks");
-    if uses("customer-keys") {
+    let (has_kms, has_sealing) = (run.uses("kms"), run.uses("sealing"));
+    run.live.make.can_delay_flushes |= run.uses("slow-disks");
+    if run.uses("customer-keys") {
         run.live.make.environment.insert(TRUSTED_PROXIES, "127.0.0.1".to_owned());
     }
     if has_kms || has_sealing {
@@ -149,6 +153,8 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
                 "return-member" => catch_up::return_member(run, step),
                 "return-under-writes" => catch_up::return_under_writes(run, step),
                 "lag-member" => catch_up::lag_member(run, step),
+                "target-outage" => replication::begin_outage(run, step),
+                "kill-sender" => replication::kill_sender(run, step),
                 _ => faults::perform(run, step),
             };
         }
@@ -162,6 +168,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         }
         "recreate-bucket" => buckets::recreate(run, step),
         "read-events" => return audit::events(run),
+        "check-copies" => return copy_checks::check_all(run),
         "race-copies" => return races::copies(run, step),
         "odd-keys" => odd_keys::list_and_delete(run, step),
         "mirror" => mirrors::follow(run, step),
@@ -206,6 +213,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "restore-busy" => busy_restores::restore_beside_client(run, step),
         "restore-old-root" => stale_backups::restore_old_root(run, step),
         "restore-after-move" => stale_backups::restore_after_move(run, step),
+        "restore-behind-copy" => replication::restore_behind_copy(run, step),
         "overtake-backup" => stale_backups::overtake_backup(run, step),
         "lose-bodies" => losses::lose_bodies(run, step),
         "rot-journals" => losses::rot_journals(run, step),

@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::keys::write_private;
 use super::losses::Exposed;
 use super::scratch::{SMALL, Scratch};
-use super::{advice, faults, hidden_bodies, storage};
+use super::{advice, faults, hidden_bodies, replication, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::cli::{Ran, items};
@@ -39,6 +39,7 @@ pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
         _ => Vec::new(),
     };
     run.live.members.retain(|member| member.group != group);
+    replication::before_takeover(run, &group)?;
     // The new node is a full member, whichever role the survivor had.
     let (mut node, _) = rescue(&mut run.live, &old.node.name(), &also, sites.0[0])?;
     node.start(None)?;
