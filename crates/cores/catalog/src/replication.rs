@@ -2,11 +2,12 @@
 //!
 //! The rules are in the bucket's row. Each group has its own progress, in the slot of [`types::notify::Notify::KEY`].
 
+use types::command::Versioning;
 use types::groups::{Route, Shard, Span};
 use types::notify::Target;
 use types::replication::{Authority, Basis, Configuration, Progress};
 use types::state::{ReadError, StateRead};
-use types::{GroupId, OrderKey};
+use types::{GroupId, OrderKey, Timestamp};
 
 use crate::query;
 use crate::rows::notify::{TargetRow, target_key};
@@ -106,9 +107,10 @@ pub fn status(
         // An old version that a rollback shows again is before the sender's position, but is not copied yet.
         let is_rolling_back = row.base().is_some_and(|base| base.source == bucket);
         let known = known.filter(|(pair, progress)| pair.is_described_by(&progress.basis) && !is_rolling_back);
-        let status = known.map_or(Status::Pending, |(_, progress)| {
-            // The same holds for one that a waiting change of its tags has selected.
-            let is_unsure = !rule.tags.is_empty() && progress.trouble.is_some();
+        let status = known.map_or(Status::Pending, |(pair, progress)| {
+            // The same holds for one that a waiting change of its tags has selected, or that a waiting deletion has uncovered.
+            let may_return = row.versioning != Versioning::Off && (rule.delete_markers || pair.basis.deletions);
+            let is_unsure = (may_return || !rule.tags.is_empty()) && progress.trouble.is_some();
             status_by(&progress, key, version.order).max(if is_unsure { Status::Pending } else { Status::Completed })
         });
         worst = worst.max(Some(status));
@@ -116,16 +118,22 @@ pub fn status(
     Ok(worst)
 }
 
-/// Whether the copies hold nothing but what this group has sent or knows of. A group that takes over its keys may then replace
-/// and delete whatever differs.
-pub(crate) fn knows_copies(state: &dyn StateRead, bucket: &str, row: &BucketRow) -> Result<bool, ReadError> {
+/// What a group that takes over the keys must know of the copies. The first value says that they hold nothing but what this
+/// group has sent or knows of, and the second since when one of them lacks a change.
+pub(crate) fn handover(
+    state: &dyn StateRead,
+    bucket: &str,
+    row: &BucketRow,
+) -> Result<(bool, Option<Timestamp>), ReadError> {
+    let (mut is_known, mut since) = (row.replication.is_some(), None);
     for target in configuration(row)?.targets() {
-        let known = Pair::read(state, bucket, row, target)?.zip(progress(state, bucket, target)?);
-        if !known.is_some_and(|(pair, it)| pair.is_described_by(&it.basis) && it.authority() > Authority::Careful) {
-            return Ok(false);
-        }
+        let (pair, progress) = (Pair::read(state, bucket, row, target)?, progress(state, bucket, target)?);
+        since = progress.as_ref().and_then(Progress::behind_since).into_iter().chain(since).min();
+        is_known &= pair
+            .zip(progress)
+            .is_some_and(|(pair, it)| pair.is_described_by(&it.basis) && it.authority() > Authority::Careful);
     }
-    Ok(row.replication.is_some())
+    Ok((is_known, since))
 }
 
 /// The target of this name, if it is a store that the bucket may use.
@@ -150,7 +158,6 @@ fn status_by(progress: &Progress, key: &str, version: OrderKey) -> Status {
 
 #[cfg(test)]
 mod tests {
-    use types::Timestamp;
     use types::replication::{Position, Problem, Unlisted};
 
     use super::*;

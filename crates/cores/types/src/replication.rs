@@ -110,6 +110,9 @@ pub struct Rule {
     /// Whether it has `ExistingObjectReplication`. It is only read back.
     #[n(9)]
     pub names_existing: bool,
+    /// Whether its filter has a `Prefix` that is empty. It is only read back.
+    #[cbor(n(10), skip_if = "crate::attributes::is_default")]
+    pub names_empty_prefix: bool,
 }
 
 /// The state of one group's copying of one bucket to one target.
@@ -206,7 +209,7 @@ pub struct Basis {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Authority {
-    /// It may be the only copy of a write. It is replaced or deleted only for a version or delete marker that is newer.
+    /// It may be the only copy of a write. It is replaced only by a newer version, and never deleted.
     #[n(0)]
     Careful,
     /// It is replaced or deleted, unless the source's version was imported from there.

@@ -49,6 +49,8 @@ pub struct BucketCopy {
     pub lag_known: bool,
     /// Why nothing is copied at present.
     pub trouble: Option<String>,
+    /// Why the rules leave out objects that the owner probably wants copied.
+    pub warning: Option<String>,
     /// While source and copy are being compared: the keys that are done.
     pub compared: Option<u64>,
     /// The objects that the present groups have sent.

@@ -35,11 +35,14 @@ impl Kept for Assignments {
     }
 }
 
+/// What the senders of one target share.
+type Shared = (Result<Arc<Store>, String>, Arc<Budget>);
+
 async fn supervise(node: Node) {
-    let (cache, budget) = (BucketCache::new(usize::MAX), Budget::of(&node));
+    let cache = BucketCache::new(usize::MAX);
     let mut senders: HashMap<(String, String), (Assignment, AbortOnDropHandle<()>)> = HashMap::new();
     // By the command that defined the target, so that new settings get new connections.
-    let mut stores: HashMap<OrderKey, Result<Arc<Store>, String>> = HashMap::new();
+    let mut stores: HashMap<OrderKey, Shared> = HashMap::new();
     loop {
         node::clock::poll_pause(POLL_INTERVAL).await;
         // Under a name that no bucket has, the cache keeps the result until any shared row changes.
@@ -53,8 +56,8 @@ async fn supervise(node: Node) {
                 continue;
             }
             let Pair { target, defined, .. } = &assignment.pair;
-            let store = stores.entry(*defined).or_insert_with(|| Store::open(&node, target)).clone();
-            let (own, budget) = (assignment.clone(), Arc::clone(&budget));
+            let open = || (Store::open(&node, target), Budget::of(&node));
+            let (own, (store, budget)) = (assignment.clone(), stores.entry(*defined).or_insert_with(open).clone());
             let send = move |node| sender::run(node, own.clone(), store.clone(), Arc::clone(&budget));
             let task = AbortOnDropHandle::new(tokio::spawn(node.run_job("replication-send", send)));
             senders.insert(names.clone(), (assignment.clone(), task));

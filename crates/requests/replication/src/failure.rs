@@ -2,13 +2,12 @@
 
 use client::{Error, Refused};
 use node::{BodyError, WriteError};
-use types::replication::CYCLE_CODE;
 use types::state::ReadError;
 
 /// Bytes of a reason. The progress keeps one for each problem.
 const TEXT_LEN_MAX: usize = 300;
 /// Errors of S3, R2 and MinIO that concern every key, whatever their status.
-const OF_THE_TARGET: [&str; 16] = [
+const OF_THE_TARGET: [&str; 14] = [
     "AccountProblem",
     "AllAccessDisabled",
     "AuthorizationHeaderMalformed",
@@ -21,10 +20,9 @@ const OF_THE_TARGET: [&str; 16] = [
     "InvalidToken",
     "NoSuchBucket",
     "NotEntitled",
-    "QuotaExceeded",
+    // The words of the status: a 404 without an error document is from a proxy.
+    "NotFound",
     "RequestTimeTooSkewed",
-    "XMinioAdminBucketQuotaExceeded",
-    CYCLE_CODE,
 ];
 /// Errors below the status 500 that another attempt may not get.
 const PASSING: [&str; 7] = [
@@ -152,6 +150,7 @@ mod tests {
             (400, "RequestTimeout", Kind::Passing, false),
             (404, "NoSuchUpload", Kind::Passing, false),
             (404, "NoSuchBucket", Kind::Unavailable, false),
+            (404, "NotFound", Kind::Unavailable, false),
             (301, "PermanentRedirect", Kind::Unavailable, false),
             (403, "InvalidAccessKeyId", Kind::Unavailable, false),
             (403, "AccessDenied", Kind::Refused, false),

@@ -13,7 +13,7 @@ use node::memory::{Reservation, Transfer};
 use node::{CachedObject, Node, WriteError};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use types::Timestamp;
-use types::limits::INLINE_BODY_LEN_MAX;
+use types::limits::{CHUNK_LEN, INLINE_BODY_LEN_MAX};
 use types::replication::Configuration;
 
 use crate::failure::{Failure, Kind};
@@ -47,7 +47,7 @@ pub(crate) enum Wanted {
     Gone(Option<Arc<CachedObject>>),
 }
 
-/// The share of the node's memory for transfers that copies may hold. A store that stalls must not take that of clients.
+/// The share of the node's memory for transfers that one target may hold. A slow store must not take that of clients or of others.
 pub(crate) struct Budget {
     /// Apart from the others, so that small objects do not queue behind large ones.
     small: Arc<Semaphore>,
@@ -58,8 +58,8 @@ pub(crate) struct Budget {
 impl Budget {
     pub(crate) fn of(node: &Node) -> Arc<Self> {
         let pool_len = node.memory().plan().pool_len;
-        let large_len = u32::try_from(pool_len / 4).unwrap_or(u32::MAX);
-        let [small, large] = [pool_len / 16, large_len as usize].map(|len| Arc::new(Semaphore::new(len)));
+        let large_len = u32::try_from((pool_len / 8).max(2 * CHUNK_LEN)).unwrap_or(u32::MAX);
+        let [small, large] = [pool_len / 32, large_len as usize].map(|len| Arc::new(Semaphore::new(len)));
         Arc::new(Self { small, large, large_len })
     }
 }

@@ -12,6 +12,8 @@ use types::state::{ReadError, StateRead};
 
 use crate::source::last_change;
 
+const WITHOUT_KMS: &str = "the bucket encrypts new objects with SSE-KMS, and those are not copied without --kms";
+
 /// The targets that are stores.
 pub fn targets(node: &Node) -> Result<Vec<StoreTarget>, ReadError> {
     let describe = |Target { name, address, buckets, store, .. }| {
@@ -23,11 +25,17 @@ pub fn targets(node: &Node) -> Result<Vec<StoreTarget>, ReadError> {
     Ok(node.read_rows(notify::targets)?.into_iter().filter_map(|row| describe(row.target)).collect())
 }
 
-/// The stores that a bucket may use, whether or not a rule names them now.
+/// The stores that a bucket or one of its forks may use, whether or not a rule names them now.
 pub fn holders(node: &Node, bucket: &str) -> Result<Vec<Holder>, ReadError> {
-    let targets = node.read_rows(notify::targets)?.into_iter().map(|row| row.target);
-    let stores = targets.filter(|target| target.store.is_some() && target.accepts(bucket));
-    Ok(stores.map(|target| Holder { destination: target.destination(bucket), name: target.name }).collect())
+    let (view, mut found) = (node.read(), Vec::new());
+    let forks = catalog::history::forks(&view, bucket)?;
+    for target in notify::targets(&view)?.into_iter().map(|row| row.target).filter(|target| target.store.is_some()) {
+        let buckets = forks.iter().map(|(fork, _)| fork.as_str()).chain([bucket]).filter(|it| target.accepts(it));
+        found.extend(
+            buckets.map(|bucket| Holder { name: target.name.clone(), destination: target.destination(bucket) }),
+        );
+    }
+    Ok(found)
 }
 
 /// This group's part of each copy whose rules it knows, and whether the group has keys of that bucket.
@@ -38,7 +46,8 @@ pub fn copies(node: &Node) -> Result<Vec<(BucketCopy, bool)>, ReadError> {
         let groups = map.iter().flat_map(|map| &map.groups).filter(|group| owners.contains(&group.id));
         let groups: Vec<String> = groups.map(|group| group.name.clone()).collect();
         let has_keys = owners.contains(&node.group_id());
-        for target in replication::configuration(&row)?.targets() {
+        let rules = replication::configuration(&row)?;
+        for target in rules.targets() {
             let pair = Pair::read(&view, &bucket, &row, target)?;
             let mut copy = if has_keys {
                 own_part(node, &view, &row, pair.as_ref())?
@@ -47,6 +56,8 @@ pub fn copies(node: &Node) -> Result<Vec<(BucketCopy, bool)>, ReadError> {
             };
             (copy.bucket, copy.target, copy.groups) = (bucket.clone(), target.to_owned(), groups.clone());
             copy.destination = pair.map(|pair| pair.basis.destination).unwrap_or_default();
+            let has_kms = rules.rules.iter().any(|rule| rule.is_enabled && rule.target == target && rule.kms);
+            copy.warning = (row.kms_key.is_some() && !has_kms).then(|| WITHOUT_KMS.to_owned());
             found.push((copy, has_keys));
         }
     }

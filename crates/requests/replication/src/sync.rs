@@ -18,6 +18,7 @@ const RESENT_LEN_MAX: u64 = 1 << 20;
 pub(crate) const CHANGED_KEY: &str = "the store would change this key, and write another object";
 const NEWER: &str = "the copy's object is newer than the source's";
 const ONLY_THERE: &str = "only the copy has it";
+const LOST: &str = "only the copy has it, and it was written after the restored state";
 const IMPORTED: &str = "it was imported from the copy's bucket, and has changed there since";
 
 /// A bucket and its copy.
@@ -36,6 +37,35 @@ pub(crate) struct Cause {
     pub(crate) written: Option<OrderKey>,
     /// The copy cannot have that version, so asking for it would be wasted.
     pub(crate) is_new: bool,
+    /// The tags of the same bytes may be replaced, whatever the authority.
+    pub(crate) sets_tags: bool,
+    /// No client has asked for other bytes: it is an expiry, an import or a change of tags. That must not release a held key.
+    pub(crate) is_indirect: bool,
+    /// It is part of a comparison, or repeats a problem.
+    pub(crate) is_search: bool,
+}
+
+impl Cause {
+    pub(crate) fn of(authority: Authority) -> Self {
+        Self { authority, written: None, is_new: false, sets_tags: false, is_indirect: false, is_search: false }
+    }
+
+    pub(crate) fn of_search(authority: Authority) -> Self {
+        Self { is_search: true, ..Self::of(authority) }
+    }
+
+    /// One look that stands for both. An indirect change adds no authority to a look that may still hold the key.
+    pub(crate) fn merge(self, later: Self) -> Self {
+        let is_direct = |cause: Self| !cause.is_indirect && cause.authority > Authority::Careful;
+        Self {
+            authority: if later.is_indirect { self.authority } else { self.authority.max(later.authority) },
+            written: self.written.max(later.written),
+            is_new: false,
+            sets_tags: self.sets_tags || later.sets_tags,
+            is_indirect: (self.is_indirect || later.is_indirect) && !is_direct(self) && !is_direct(later),
+            is_search: self.is_search || later.is_search,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,6 +90,7 @@ impl Link {
 
     pub(crate) async fn sync(&self, key: &str, cause: Cause) -> Result<Synced, Failure> {
         match self.source.wanted(key)? {
+            Wanted::Kept if cause.is_search && cause.authority == Authority::Careful => self.look_for_loss(key).await,
             Wanted::Nothing | Wanted::Unselected | Wanted::Kept => Ok(Synced::Unchanged),
             Wanted::Object(object) => self.put(&object, cause).await,
             Wanted::Gone(marker) => self.delete(key, marker.as_deref().map(|marker| &marker.row), cause).await,
@@ -73,7 +104,7 @@ impl Link {
     /// The copy's object under a key that the source has deleted, if a rule selects it. Only the copy still has its tags.
     pub(crate) async fn extra(&self, key: &str) -> Result<Option<Head>, Failure> {
         let selects = |tags: &[_]| self.source.rules.rule_for(&self.source.pair.target.name, key, tags).is_some();
-        let copy = if self.keeps_key(key, true).await? { self.remote.head(key).await? } else { None };
+        let copy = if self.keeps_key(key, true).await? { self.remote.head_surely(key).await? } else { None };
         let is_selected =
             copy.is_some() && (selects(&[]) || (self.remote.store.has_tags && selects(&self.remote.tags(key).await?)));
         Ok(copy.filter(|_| is_selected))
@@ -99,18 +130,33 @@ impl Link {
         let is_cheap =
             cause.written.is_some() && authority > Authority::Careful && !is_imported && row.len <= RESENT_LEN_MAX;
         let evidence = if is_cheap { Evidence::ETag } else { Evidence::ETagOrBytes };
-        if compare::has_same_bytes(source, remote, (object, &copy), evidence).await? {
-            match if is_from_there { None } else { compare::other_difference(remote, (object, &copy)).await? } {
-                None => return Ok(Synced::Unchanged),
-                Some(Difference::Tags) => {
-                    return remote.put_tags(&object.key, &row.attributes.tags).await.map(|()| Synced::Changed);
-                }
-                Some(_) => {}
+        let difference = if !compare::has_same_bytes(source, remote, (object, &copy), evidence).await? {
+            Some(Difference::Content)
+        } else if is_from_there {
+            None
+        } else {
+            compare::other_difference(remote, (object, &copy)).await?
+        };
+        let Some(difference) = difference else { return Ok(Synced::Unchanged) };
+        let obstacle = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms);
+        match (difference, obstacle) {
+            (Difference::Tags, obstacle) if obstacle.is_none() || cause.sets_tags => {
+                remote.put_tags(&object.key, &row.attributes.tags).await.map(|()| Synced::Changed)
             }
-        } else if let Some(reason) = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms) {
-            return Ok(Synced::Held(reason));
+            (_, Some(reason)) => Ok(Synced::Held(reason)),
+            (_, None) if authority < Authority::Forced && self.has_source_version(object).await? => {
+                Ok(Synced::Held(IMPORTED))
+            }
+            (_, None) => upload::send(source, remote, object).await.map(Synced::Sent),
         }
-        upload::send(source, remote, object).await.map(Synced::Sent)
+    }
+
+    /// Names an object that the rules leave in the copy, if a restore or a rescue has lost its write.
+    async fn look_for_loss(&self, key: &str) -> Result<Synced, Failure> {
+        let Some(row) = self.source.node.takeover()? else { return Ok(Synced::Unchanged) };
+        let lost = row.takeover.last_entry.unix_ms().saturating_sub(999)..=row.at.unix_ms();
+        let is_lost = self.extra(key).await?.is_some_and(|copy| copy.modified_ms.is_none_or(|ms| lost.contains(&ms)));
+        Ok(if is_lost { Synced::Held(LOST) } else { Synced::Unchanged })
     }
 
     async fn delete(&self, key: &str, marker: Option<&ObjectRow>, cause: Cause) -> Result<Synced, Failure> {
@@ -119,7 +165,7 @@ impl Link {
             Some(row) => (authority_over(row, cause), self.is_from_there(row).await?),
             None => (cause.authority, false),
         };
-        match obstacle(authority, is_from_there, marker.map(ObjectRow::modified_ms), copy.modified_ms) {
+        match obstacle(authority, is_from_there, None, copy.modified_ms) {
             Some(reason) => Ok(Synced::Held(reason)),
             None => self.remote.delete(key).await.map(|()| Synced::Changed),
         }
@@ -134,6 +180,16 @@ impl Link {
             _ => Ok(false),
         }
     }
+
+    /// Whether the copy has an imported version under its former ID. That reveals the source of an import under another address.
+    async fn has_source_version(&self, object: &CachedObject) -> Result<bool, Failure> {
+        let is_candidate = object.row.attributes.imported.as_ref().is_some_and(|imported| !imported.changed)
+            && self.remote.bucket == self.source.pair.bucket;
+        match object.row.source_version().filter(|version| is_candidate && *version != "null") {
+            Some(version) => Ok(self.remote.etag_of_version(&object.key, version).await? == Some(object.row.etag())),
+            None => Ok(false),
+        }
+    }
 }
 
 /// A write gives no authority to send an older version. That one shows only because of a later permanent deletion, which has its own.
@@ -145,7 +201,7 @@ fn authority_over(row: &ObjectRow, cause: Cause) -> Authority {
     }
 }
 
-/// Why an object of the copy must not be replaced or deleted. `source_ms` is the time of the source's version or delete marker.
+/// Why an object of the copy must not be replaced or deleted. `source_ms` is the time of the version that would replace it.
 fn obstacle(
     authority: Authority,
     is_from_there: bool,

@@ -94,7 +94,7 @@ async fn send_buffered(source: &Source, remote: &Remote, seen: &CachedObject) ->
         remote.store.rate.prepay(piece.len() as u64).await;
     }
     let request = Request { headers: headers_of(remote, &object)?, ..remote.request(Method::PUT, &object.key) };
-    pass.call(with_md5(request, object.row.md5).body(body)).await.map(|_| len)
+    confirmed(pass.call(with_md5(request, object.row.md5).body(body)).await?.0).map(|_| len)
 }
 
 async fn send_parts(
@@ -162,7 +162,17 @@ async fn stream(
             break;
         }
     }
-    Ok(pass.note(upload.finish().await)?.headers)
+    confirmed(pass.note(upload.finish().await)?.headers)
+}
+
+/// The status 200 alone may be that of a proxy's maintenance page.
+fn confirmed(headers: HeaderMap) -> Result<HeaderMap, Failure> {
+    let is_page = text(&headers, "etag").is_empty() || text(&headers, "content-type").starts_with("text/html");
+    let is_store = headers.contains_key("x-amz-request-id") || headers.contains_key("x-goog-generation");
+    if is_page && !is_store {
+        return Err(Failure::new(Kind::Unavailable, "the response to a write is not that of an S3 store"));
+    }
+    Ok(headers)
 }
 
 fn headers_of(remote: &Remote, object: &CachedObject) -> Result<HeaderMap, Failure> {

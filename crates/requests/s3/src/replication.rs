@@ -148,6 +148,7 @@ fn rule_of(given: ReplicationRule) -> S3Result<Rule> {
         target: target_of(given.destination)?,
         is_enabled: is_enabled(given.status.as_str())?,
         priority: given.priority,
+        names_empty_prefix: !is_first_form && prefix.as_deref() == Some(""),
         prefix: prefix.unwrap_or_default(),
         tags: tags::of_document(tags, OBJECT_TAGS_MAX)?,
         delete_markers: markers.map_or(Ok(is_first_form), |status| is_enabled(status.as_str()))?,
@@ -202,7 +203,7 @@ fn is_enabled(status: &str) -> S3Result<bool> {
 
 fn describe(rule: Rule) -> ReplicationRule {
     let status = |is_on: bool| if is_on { "Enabled" } else { "Disabled" }.to_owned();
-    let prefix = Some(rule.prefix.clone()).filter(|prefix| !prefix.is_empty());
+    let prefix = Some(rule.prefix.clone()).filter(|prefix| !prefix.is_empty() || rule.names_empty_prefix);
     let mut filter = ReplicationRuleFilter::default();
     match (prefix, &rule.tags[..]) {
         (prefix, []) => filter.prefix = prefix,

@@ -132,7 +132,8 @@ pub(super) fn note_arrival(run: &mut Run<'_>, bucket: &str, row: &BucketRow, end
             }
             None => continue,
         };
-        next.compare(if is_known { next.authority() } else { Authority::Careful }, run.timestamp);
+        let since = end.copies_behind_since.unwrap_or(end.freeze.timestamp);
+        next.compare(if is_known { next.authority() } else { Authority::Careful }, since);
         run.draft.put_row(progress_key(bucket, target), &Progress { token: displacing(run.timestamp), ..next });
     }
     Ok(())

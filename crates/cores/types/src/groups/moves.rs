@@ -263,6 +263,9 @@ pub struct FrozenBucket {
     /// Whether the bucket has copies in other stores, and they hold nothing newer than the source. From cluster version 9 on.
     #[cbor(n(2), skip_if = "crate::attributes::is_default")]
     pub knows_copies: bool,
+    /// The time of the oldest change that one of those copies lacks.
+    #[n(3)]
+    pub copies_behind_since: Option<Timestamp>,
 }
 
 /// A row, with what belongs to it.

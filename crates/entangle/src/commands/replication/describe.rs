@@ -40,7 +40,7 @@ fn state(copy: &BucketCopy, style: Style) -> String {
     match copy.compared {
         _ if copy.trouble.is_some() => style.bad("stalled"),
         Some(keys) => format!("comparing: {} done", counted(keys, "key", "keys")),
-        None if copy.refused + copy.held > 0 => style.bad("incomplete"),
+        None if copy.refused + copy.held > 0 || copy.warning.is_some() => style.bad("incomplete"),
         None if copy.lag_ms > 0 => "copying".to_owned(),
         None => style.good("up to date"),
     }
@@ -51,6 +51,9 @@ fn notes(copy: &BucketCopy, named_max: usize, style: Style) -> String {
     let about = format!("s3://{bucket} to {}", escaped(&copy.target));
     lines.extend(
         copy.trouble.as_deref().map(|trouble| format!("{} {about}: {}", style.bad("cannot copy"), escaped(trouble))),
+    );
+    lines.extend(
+        copy.warning.as_deref().map(|warning| format!("{} {about}: {}", style.bad("warning"), escaped(warning))),
     );
     for (number, is_held) in [(copy.refused, false), (copy.held, true)].into_iter().filter(|(number, _)| *number > 0) {
         let objects = counted(number, "object", "objects");
@@ -69,7 +72,7 @@ fn notes(copy: &BucketCopy, named_max: usize, style: Style) -> String {
         let named: Vec<_> = copy.problems.iter().filter(|problem| problem.held == is_held).take(named_max).collect();
         lines.extend(named.iter().map(|problem| format!("  {}: {}", escaped(&problem.key), escaped(&problem.reason))));
         if (named.len() as u64) < number {
-            lines.push(format!("  `entangle replication check s3://{bucket}` lists all."));
+            lines.push(format!("  `entangle replication check s3://{bucket}` lists every difference."));
         }
     }
     lines.iter().map(|line| format!("  {line}\n")).collect()

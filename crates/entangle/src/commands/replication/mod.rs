@@ -144,6 +144,7 @@ async fn add(remote: &Remote, args: &ReplicationAddArgs) -> anyhow::Result<Repor
     };
     let source = format!("s3://{bucket}{}{prefix}", if prefix.is_empty() { "" } else { "/" });
     let mut text = format!("{} is being copied to {}. {passed}", escaped(&source), escaped(destination));
+    text.extend(all.copies.iter().filter_map(|copy| Some(format!("\nWarning: {}.", escaped(copy.warning.as_ref()?)))));
     // A slip in the prefix would otherwise give an empty copy without any lag.
     let listed = remote.client.list(&List::objects(bucket).prefix(prefix).page_len(1)).await;
     if !prefix.is_empty() && listed.is_ok_and(|page| page.entries.is_empty() && page.next.is_none()) {
@@ -172,22 +173,12 @@ async fn remove(remote: &Remote, CopyArgs { bucket, target, .. }: &CopyArgs) -> 
     if removed.is_empty() {
         return Err(no_copy(bucket, target.as_deref()));
     }
-    // The owner of a bucket may remove its rules without the right to read the state of the copies.
-    let before = read(remote).await.map(|all| all.copies).unwrap_or_default();
     rules.write(remote).await.map_err(|error| remote.failure(&error))?;
     let mut text = format!(
-        "s3://{} is no longer copied to {}. The copy stays as it is.",
+        "s3://{} is no longer copied to {}. The copy stays as it is, and may lack some changes.",
         escaped(bucket),
         escaped(&removed.join(", "))
     );
-    let is_complete = |copy: &&BucketCopy| copy.lag_known && copy.lag_ms == 0 && copy.held == 0;
-    if !before
-        .iter()
-        .filter(|copy| copy.bucket == *bucket && removed.contains(&copy.target))
-        .all(|copy| is_complete(&copy))
-    {
-        text += " It may lack some changes.";
-    }
     text += "\nThe target keeps its key until you run `entangle target remove`.";
     Ok(Report::done(json!({ "bucket": bucket, "targets": removed }), text))
 }

@@ -3,7 +3,7 @@
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext, reads};
 use api::objects::{Erase as EraseRequest, Erasure, ErasureProgress};
-use api::replication::StartedErasure;
+use api::replication::{Holder, StartedErasure};
 use catalog::{history, query};
 use http::{StatusCode, Uri};
 use node::{Wait, WriteRequest};
@@ -32,7 +32,7 @@ impl NativeRoutes {
     ) -> S3Result<S3Response<Body>> {
         let request: EraseRequest = document(context, ("object", SMALL_DOCUMENT_LEN_MAX))?;
         let Some(others) = others else {
-            return self.started(self.erase_here(context, &request).await?, &request.bucket);
+            return json(StatusCode::ACCEPTED, &self.erase_here(context, &request).await?);
         };
         let (own, mut started) = (self.node.group_id(), Vec::new());
         let also = Query::of(uri).get("also").map(|name| find_group(&self.node.map(), name)).transpose()?;
@@ -53,7 +53,7 @@ impl NativeRoutes {
             .map(|route| route.owner(&request.key));
         let mut of_owner = None;
         if let Some(owner) = owner.filter(|owner| *owner != own && groups.is_ok()) {
-            match others.repeat::<Erasure>(owner, "erasures").await {
+            match others.repeat::<StartedErasure>(owner, "erasures").await {
                 Err(error) if error.status_code().is_some_and(|status| status.is_client_error()) => return Err(error),
                 Err(error) => {
                     let (name, reason) = (name_of(&self.node.map(), owner).name, trouble(&error));
@@ -74,7 +74,7 @@ impl NativeRoutes {
         for group in groups.clone().into_iter().filter(|group| *group != own) {
             let result = match of_owner.take_if(|_| owner == Some(group)) {
                 Some(erasure) => Ok(erasure),
-                None => others.repeat::<Erasure>(group, "erasures").await,
+                None => others.repeat::<StartedErasure>(group, "erasures").await,
             };
             match result {
                 Ok(erasure) => started.push(erasure),
@@ -98,17 +98,15 @@ impl NativeRoutes {
                 started.push(others.repeat(ledger.heir, "erasures").await.map_err(failed)?);
             }
         }
-        let forks = started.iter_mut().find_map(|erasure| erasure.forks.take());
-        let mut started = started.into_iter();
+        let mut targets: Vec<Holder> = started.iter_mut().flat_map(|started| started.targets.drain(..)).collect();
+        targets.sort_by(|a, b| (&a.name, &a.destination).cmp(&(&b.name, &b.destination)));
+        targets.dedup();
+        let forks = started.iter_mut().find_map(|started| started.erasure.forks.take());
+        let mut started = started.into_iter().map(|started| started.erasure);
         let first = started.next().filter(|_| failures.is_empty()).ok_or_else(|| incomplete(&failures.join("; ")))?;
         let others: Vec<String> = started.map(|erasure| erasure.erasure).collect();
         let others = (!others.is_empty()).then_some(others);
-        self.started(Erasure { r#final: first.r#final && others.is_none(), others, forks, ..first }, &request.bucket)
-    }
-
-    /// The response, with the other stores that may hold the object.
-    fn started(&self, erasure: Erasure, bucket: &str) -> S3Result<S3Response<Body>> {
-        let targets = replication::status::holders(&self.node, bucket).map_err(|error| error::read(&error))?;
+        let erasure = Erasure { r#final: first.r#final && others.is_none(), others, forks, ..first };
         json(StatusCode::ACCEPTED, &StartedErasure::new(erasure, targets))
     }
 
@@ -116,7 +114,7 @@ impl NativeRoutes {
         &self,
         context: &RequestContext,
         EraseRequest { bucket, key }: &EraseRequest,
-    ) -> S3Result<Erasure> {
+    ) -> S3Result<StartedErasure> {
         // Erasure deletes every version, so it needs the permission to delete versions.
         let permission = context.native_permission();
         let permission = permission.to(Action::DeleteObjectVersion, bucket, key);
@@ -163,7 +161,12 @@ impl NativeRoutes {
                     }
                     let forks = forks_with_key(&self.node.read(), bucket, key).map_err(|error| error::read(&error))?;
                     let progress = self.progress(written.order).await?;
-                    return Ok(Erasure { forks: (!forks.is_empty()).then_some(forks), ..progress });
+                    let targets =
+                        replication::status::holders(&self.node, bucket).map_err(|error| error::read(&error))?;
+                    return Ok(StartedErasure::new(
+                        Erasure { forks: (!forks.is_empty()).then_some(forks), ..progress },
+                        targets,
+                    ));
                 }
             }
         }

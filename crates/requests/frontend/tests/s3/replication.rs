@@ -139,8 +139,8 @@ async fn the_copy_follows_old_and_new_objects_and_a_check_finds_every_difference
 
     // A comparison repairs what it can without destroying anything.
     change(&client, json!({ "resync": { "bucket": "bkt" } })).await.expect_status(200);
-    await_copy(&client, |copy| copy["compared"].is_null() && copy["held"] == 2 && copy["lag_ms"] == 0).await;
-    assert_eq!(check(&client).await, [expected[0], expected[4]]);
+    await_copy(&client, |copy| copy["compared"].is_null() && copy["held"] == 4 && copy["lag_ms"] == 0).await;
+    assert_eq!(check(&client).await, [expected[0], expected[2], expected[3], expected[4]]);
     assert_eq!(client.head("/bkt/a//../b c+ü").send().await.header(STATUS), "FAILED");
     change(&client, json!({ "resync": { "bucket": "bkt", "overwrite": true } })).await.expect_status(200);
     await_copy(&client, |copy| copy["compared"].is_null() && copy["held"] == 0).await;
@@ -245,10 +245,10 @@ async fn a_cycle_is_refused() {
     set_rules(&theirs, &[ALL]).await.expect_status(200);
     let _sending = [send(&first), send(&second)];
     put(&ours, "k", "x").await;
-    await_copy(&ours, |copy| copy["trouble"].to_string().contains("ReplicationCycle")).await;
+    await_copy(&ours, |copy| copy["problems"].to_string().contains("ReplicationCycle")).await;
     assert_eq!(keys(&theirs).await, [""; 0]);
     theirs.delete("/bkt?replication").send().await.expect_status(204);
-    drain(&ours).await;
+    await_copy(&ours, |copy| copy["lag_ms"] == 0).await;
     assert_eq!(text(&theirs, "k").await, "x");
 }
 

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use types::notify::Cursor;
-use types::replication::{Authority, Position};
+use types::replication::Position;
 use types::{OrderKey, Timestamp};
 
 use crate::sync::Cause;
@@ -25,19 +25,13 @@ pub(super) struct Work {
 
 impl Work {
     /// Work that holds nothing back.
-    pub(super) fn look(authority: Authority) -> Self {
-        let cause = Cause { authority, written: None, is_new: false };
+    pub(super) fn look(cause: Cause) -> Self {
         Self { cause, from: None, lag: None, page: None, is_exposed: false }
     }
 
     pub(super) fn merge(self, later: Self) -> Self {
-        let cause = Cause {
-            authority: self.cause.authority.max(later.cause.authority),
-            written: self.cause.written.max(later.cause.written),
-            is_new: false,
-        };
         Self {
-            cause,
+            cause: self.cause.merge(later.cause),
             from: self.from.into_iter().chain(later.from).min_by_key(|cursor| cursor.index),
             lag: self.lag.into_iter().chain(later.lag).min(),
             page: self.page.or(later.page),
@@ -95,20 +89,18 @@ impl Backlog {
     }
 
     /// The next job, unless its lane has enough of them.
-    pub(super) fn start(&mut self) -> Option<(String, Cause)> {
-        for lane in [CHANGES, BACKGROUND] {
-            while self.running[lane] < self.running_max[lane]
-                && let Some(key) = self.queues[lane].pop_front()
-            {
-                if let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.running.is_none())
-                    && let Some(work) = entry.waiting.take_if(|work| work.lane() == lane)
-                {
-                    self.running[lane] += 1;
-                    return Some((key, entry.running.insert(work).cause));
-                }
-            }
-        }
-        None
+    pub(super) fn start(&mut self) -> Option<(String, &mut Cause)> {
+        let (lane, key) = [CHANGES, BACKGROUND].into_iter().find_map(|lane| Some((lane, self.next_in(lane)?)))?;
+        let entry = self.entries.get_mut(&key)?;
+        self.running[lane] += 1;
+        Some((key, &mut entry.running.insert(entry.waiting.take()?).cause))
+    }
+
+    fn next_in(&mut self, lane: usize) -> Option<String> {
+        let is_ready =
+            |entry: &Entry| entry.running.is_none() && entry.waiting.as_ref().is_some_and(|work| work.lane() == lane);
+        let queue = (self.running[lane] < self.running_max[lane]).then_some(&mut self.queues[lane])?;
+        std::iter::from_fn(|| queue.pop_front()).find(|key| self.entries.get(key).is_some_and(is_ready))
     }
 
     /// Ends the job of a key, and returns its work.

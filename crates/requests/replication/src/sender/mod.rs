@@ -4,6 +4,7 @@
 //! need for a new comparison. The dispatcher then starts the next one.
 
 mod backlog;
+mod cause;
 mod job;
 mod problems;
 mod tracker;
@@ -30,7 +31,7 @@ use crate::store::Store;
 use crate::sync::Link;
 use crate::walk;
 use backlog::{BACKGROUND, CHANGES};
-use tracker::Tracker;
+use tracker::{Setting, Tracker};
 
 /// How often progress is recorded, if there is any.
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,7 +74,9 @@ pub(crate) async fn run(node: Node, assignment: Assignment, store: Result<Arc<St
         Ok(Some((progress, watch, has_predecessor))) => {
             let recorder = Recorder { node: &node, pair: &pair, token: progress.token };
             let Ok(store) = store else { return recorder.idle().await };
-            let tracker = Tracker::new(progress, store.parallel as usize, has_predecessor, node.now());
+            let has_same_name = pair.target.bucket_for(&pair.bucket) == pair.bucket;
+            let setting = Setting { parallel: store.parallel as usize, has_same_name };
+            let tracker = Tracker::new(progress, setting, has_predecessor, node.now());
             let source = Source::new(node.clone(), (pair.clone(), rules), Some(recorder.token), budget);
             let (link, tracker) = (Arc::new(Link::new(source, store)), Arc::new(Mutex::new(tracker)));
             let sender = Sender { link, tracker, has_work: Signal::new(), has_space: Default::default() };
@@ -204,7 +207,9 @@ impl Sender {
             let since = Duration::from_nanos(node.now().0.saturating_sub(moved.0));
             sleep((2 * CONFIRMED_FOR).saturating_sub(since)).await;
         }
-        let deletes = pair.basis.deletions || rules.rules.iter().any(|rule| rule.delete_markers);
+        // Otherwise nothing follows from an object that only the copy has.
+        let walks_copy =
+            pair.basis.deletions || pair.basis.takeover.is_some() || rules.rules.iter().any(|rule| rule.delete_markers);
         let mut was_empty = None;
         loop {
             self.await_space(BACKGROUND).await;
@@ -214,7 +219,7 @@ impl Sender {
                     was_empty = Some(self.link.remote.list(&self.link.prefix, "", 1).await?.0.is_empty());
                 }
                 // A copy that was empty has only what this sender has written since.
-                if at.is_in_copy && (!deletes || was_empty == Some(true)) {
+                if at.is_in_copy && (!walks_copy || was_empty == Some(true)) {
                     return Ok(walk::Page { keys: Vec::new(), next: None });
                 }
                 walk::page(&self.link, &at).await

@@ -38,6 +38,11 @@ impl Problems {
         self.listed.get(key).map(|(problem, _)| problem.authority)
     }
 
+    /// Whether a key is held, or could be among the unlisted ones that are.
+    pub(super) fn may_hold(&self, key: &str) -> bool {
+        self.listed.get(key).map_or(self.unlisted.is_some_and(|it| it.held > 0), |(problem, _)| problem.is_held)
+    }
+
     pub(super) fn add(&mut self, mut problem: Problem, now: Timestamp, took_ns: u64) {
         if let Some((earlier, _)) = self.listed.remove(&problem.key).filter(|(it, _)| it.is_held == problem.is_held) {
             problem.since = problem.since.min(earlier.since);

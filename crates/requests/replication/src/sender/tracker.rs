@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use node::watch::{Change, ChangeKind};
-use types::command::VersionSelector;
 use types::notify::Cursor;
 use types::replication::{Authority, Position, Problem, Progress};
 use types::{OrderKey, Timestamp};
 
 use super::backlog::{BACKGROUND, Backlog, CHANGES, Work};
+use super::cause;
 use super::problems::Problems;
 use crate::sync::{Cause, Synced};
 use crate::walk::Page;
@@ -23,6 +23,8 @@ const QUEUED_MAX: usize = 256;
 const LATE_NS: u64 = 30_000_000_000;
 /// Keys that wait for a second look. Few requests are in flight at a time, and those concern the earliest keys.
 const DOUBTS_MAX: usize = 4096;
+/// The progress that a comparison is derived from may be this much older than the changes that waited.
+const UNRECORDED_NS: u64 = 10_000_000_000;
 /// A failure that has lasted this long is reported.
 const TROUBLE_AFTER_NS: u64 = 1_000_000_000;
 
@@ -35,7 +37,18 @@ pub(super) struct Report {
     pub(super) took_ns: u64,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Setting {
+    /// Jobs for changes that run at a time.
+    pub(super) parallel: usize,
+    /// Whether the copy's bucket has the name of its source.
+    pub(super) has_same_name: bool,
+}
+
 pub(super) struct Tracker {
+    setting: Setting,
+    /// Whether the copy had no object when this sender began its comparison.
+    was_empty: bool,
     /// The recorded progress when the sender began, with the counters since.
     progress: Progress,
     began: Timestamp,
@@ -59,11 +72,13 @@ pub(super) struct Tracker {
 
 impl Tracker {
     /// `progress` has a cursor, and a position if it has a comparison.
-    pub(super) fn new(progress: Progress, parallel: usize, has_predecessor: bool, now: Timestamp) -> Self {
+    pub(super) fn new(progress: Progress, setting: Setting, has_predecessor: bool, now: Timestamp) -> Self {
         let position = progress.comparison.as_ref().and_then(|comparison| comparison.position.clone());
         Self {
             began: now,
-            backlog: Backlog::new(parallel),
+            setting,
+            was_empty: false,
+            backlog: Backlog::new(setting.parallel),
             problems: Problems::of(&progress),
             doubts: HashMap::new(),
             handover: has_predecessor.then_some(None),
@@ -84,7 +99,7 @@ impl Tracker {
     pub(super) fn add_changes<'a>(&mut self, changes: impl Iterator<Item = &'a Change>, end: Cursor, is_behind: bool) {
         let (from, mut previous) = self.read;
         for change in changes {
-            let Some(mut cause) = cause_of(change, self.progress.basis.deletions) else { continue };
+            let Some(mut cause) = cause::of(change, &self.progress.basis, self.setting.has_same_name) else { continue };
             // A former sender may have copied an earlier change already.
             cause.is_new &= change.order.timestamp > self.began;
             let lag = (change.order > previous).then_some((previous, change.order.timestamp));
@@ -116,19 +131,34 @@ impl Tracker {
         for (key, version) in
             keys.into_iter().filter(|(_, it)| it.is_none_or(|it| it.timestamp <= self.progress.compared))
         {
-            let cause =
-                Cause { authority: comparison.authority, written: version.filter(|_| was_empty), is_new: was_empty };
+            // A version from before the copy fell behind was copied long ago. If it differs, somebody else has written there.
+            let is_old = version.is_some_and(|it| it.timestamp.plus_ns(UNRECORDED_NS) < comparison.waiting_since);
+            let cause = Cause {
+                written: version.filter(|_| was_empty),
+                is_new: was_empty,
+                sets_tags: comparison.authority > Authority::Careful,
+                ..Cause::of_search(if is_old && comparison.authority == Authority::Normal {
+                    Authority::Careful
+                } else {
+                    comparison.authority
+                })
+            };
             let page = Some((number, Arc::clone(&start)));
-            self.backlog.add(&key, Work { cause, page, ..Work::look(cause.authority) });
+            self.backlog.add(&key, Work { page, ..Work::look(cause) });
         }
         self.next_page = next.map(|position| (number + 1, Arc::new(position)));
-        self.troubles[BACKGROUND] = None;
+        (self.troubles[BACKGROUND], self.was_empty) = (None, was_empty);
     }
 
     pub(super) fn start(&mut self) -> Option<(String, Cause)> {
-        let (key, mut cause) = self.backlog.start()?;
+        let is_searching =
+            self.progress.comparison.as_ref().is_some_and(|it| it.authority == Authority::Careful) && !self.was_empty;
+        let (key, cause) = self.backlog.start()?;
+        if cause.is_indirect && (is_searching || self.problems.may_hold(&key)) {
+            cause.authority = Authority::Careful;
+        }
         cause.authority = self.problems.authority(&key).map_or(cause.authority, |it| it.max(cause.authority));
-        Some((key, cause))
+        Some((key, *cause))
     }
 
     pub(super) fn note_failure(&mut self, key: &str, reason: String, now: Timestamp) {
@@ -137,12 +167,11 @@ impl Tracker {
 
     pub(super) fn finish(&mut self, key: &str, report: Report, now: Timestamp) {
         let Some(work) = self.backlog.finish(key) else { return };
-        let authority = self.problems.authority(key).map_or(work.cause.authority, |it| it.max(work.cause.authority));
         let compared = self.progress.comparison.as_ref().filter(|_| work.page.is_some()).map(|it| it.waiting_since);
         let since = work.lag.map(|(_, since)| since).into_iter().chain(compared).fold(now, Ord::min);
         let (reason, is_held, authority) = match report.result {
             Ok(Synced::Held(reason)) => (reason.to_owned(), true, Authority::Careful),
-            Err(reason) => (reason, false, authority),
+            Err(reason) => (reason, false, work.cause.authority),
             Ok(synced) => return self.succeed(key, synced, (&work, report.is_in_doubt), now),
         };
         self.doubts.remove(key);
@@ -153,7 +182,7 @@ impl Tracker {
     pub(super) fn tick(&mut self, now: Timestamp) {
         for problem in self.problems.due(now) {
             if !self.backlog.contains(&problem.key) {
-                self.backlog.add(&problem.key, Work::look(problem.authority));
+                self.backlog.add(&problem.key, Work::look(Cause::of_search(problem.authority)));
             }
         }
         for (key, (_, work)) in self.doubts.extract_if(|_, (due, _)| *due <= now) {
@@ -197,35 +226,12 @@ impl Tracker {
         let is_handover =
             is_exposed && self.handover.as_mut().is_some_and(|end| now < *end.get_or_insert(now.plus_ns(LATE_NS)));
         // A late write is newer than the source by the store's clock, so only the authority of a change can undo it.
-        let again = Work { from: work.from, ..Work::look(work.cause.authority.min(Authority::Normal)) };
+        let again = Work { from: work.from, ..Work::look(Cause::of(work.cause.authority.min(Authority::Normal))) };
         if let Some((due, earlier)) = self.doubts.remove(key) {
             self.doubts.insert(key.to_owned(), (due, earlier.merge(again)));
         } else if (is_in_doubt || is_handover) && self.doubts.len() < DOUBTS_MAX {
             self.doubts.insert(key.to_owned(), (now.plus_ns(LATE_NS), again));
         }
-    }
-}
-
-/// `None` for a change that cannot affect the copy.
-fn cause_of(change: &Change, passes_deletions: bool) -> Option<Cause> {
-    let is_of_older_version = match (change.version, change.predecessor) {
-        (Some(VersionSelector::Id(version)), Some(current)) => version != current,
-        _ => false,
-    };
-    let look = |authority| Some(Cause { authority, written: None, is_new: false });
-    match change.kind {
-        ChangeKind::Create | ChangeKind::Overwrite | ChangeKind::DeleteMarker => Some(Cause {
-            authority: Authority::Normal,
-            written: Some(change.order),
-            is_new: change.kind == ChangeKind::Create,
-        }),
-        ChangeKind::Remove if is_of_older_version => None,
-        ChangeKind::Delete | ChangeKind::Remove if !passes_deletions => look(Authority::Careful),
-        ChangeKind::Delete => look(Authority::Normal),
-        // An imported version that the removal uncovers is no longer the current one in the copy.
-        ChangeKind::Remove => look(Authority::Forced),
-        ChangeKind::Attributes if matches!(change.attribute, Some("retention" | "legal-hold" | "acl")) => None,
-        ChangeKind::Attributes => look(Authority::Careful),
     }
 }
 

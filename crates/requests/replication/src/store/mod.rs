@@ -148,18 +148,37 @@ impl Remote {
         Request::new(method, format!("/{}/{key}", self.bucket))
     }
 
-    /// `None` if the copy has no such object.
+    /// `None` if the copy has no such object, or a proxy finds no store. Use it only where a write follows.
     pub(crate) async fn head(&self, key: &str) -> Result<Option<Head>, Failure> {
+        self.look_up(key, false).await
+    }
+
+    /// `None` only if the store itself says so.
+    pub(crate) async fn head_surely(&self, key: &str) -> Result<Option<Head>, Failure> {
+        self.look_up(key, true).await
+    }
+
+    /// `None` if the store has no such version, or does not say.
+    pub(crate) async fn etag_of_version(&self, key: &str, version: &str) -> Result<Option<String>, Failure> {
+        match self.call(self.request(Method::HEAD, key).query("versionId", version)).await {
+            Ok((headers, _)) => Ok(Some(Head::of(headers).etag)),
+            Err(failure) if failure.kind == Kind::Refused || failure.status() == Some(404) => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    async fn look_up(&self, key: &str, needs_proof: bool) -> Result<Option<Head>, Failure> {
         let failure = match self.call(self.request(Method::HEAD, key)).await {
             Ok((headers, _)) => return Ok(Some(Head::of(headers))),
-            Err(failure) if failure.is_absent() => return Ok(None),
-            Err(failure) if failure.kind == Kind::Refused => failure,
+            Err(failure) if failure.status() == Some(404) && !needs_proof => return Ok(None),
+            Err(failure) if failure.status() == Some(404) || failure.kind == Kind::Refused => failure,
             Err(failure) => return Err(failure),
         };
         // The response to a HEAD has no error code, which says whether the key or the target is at fault.
         match self.call(self.request(Method::GET, key).header(RANGE, HeaderValue::from_static("bytes=0-0"))).await {
             Err(explained) if explained.is_absent() => Ok(None),
             Err(explained) if explained.status() == failure.status() => Err(explained),
+            Err(other) if other.kind != Kind::Refused => Err(other),
             _ => Err(Failure::new(Kind::Passing, failure.to_string())),
         }
     }
@@ -285,9 +304,7 @@ impl Pass<'_> {
     pub(crate) fn note<T>(&self, result: Result<T, client::Error>) -> Result<T, Failure> {
         let result = result.map_err(Failure::from);
         // A store that responds with an error for one key has capacity for the others.
-        let is_served = |failure: &Failure| {
-            matches!(failure.kind, Kind::Refused | Kind::Passing) && failure.status().is_some_and(|status| status < 502)
-        };
+        let is_served = |failure: &Failure| failure.status().is_some_and(|status| status < 502 && status != 429);
         self.place.note(result.as_ref().err().is_none_or(is_served));
         result
     }

@@ -72,8 +72,10 @@ pub(super) fn read(
     })?;
     let is_current = scanned != Added::Partly;
     let frozen = outgoing.frozen.filter(|_| is_current);
-    let knows_copies = frozen.is_some() && crate::replication::knows_copies(state, bucket, &row)?;
-    reader.page.end = frozen.map(|(freeze, _)| FrozenBucket { freeze, row: Value(row.to_value()), knows_copies });
+    if let Some((freeze, _)) = frozen {
+        let (knows_copies, copies_behind_since) = crate::replication::handover(state, bucket, &row)?;
+        reader.page.end = Some(FrozenBucket { freeze, row: Value(row.to_value()), knows_copies, copies_behind_since });
+    }
     Ok((reader.page, is_current))
 }
 

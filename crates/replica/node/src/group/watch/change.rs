@@ -48,6 +48,8 @@ pub struct Change {
     pub was_marker: bool,
     /// A lifecycle rule made the change.
     pub is_expiry: bool,
+    /// An import or `bucket restore` made the change.
+    pub is_import: bool,
     /// For an attribute: which one.
     pub attribute: Option<&'static str>,
     /// For a change of tags: none are left.
@@ -94,6 +96,7 @@ impl Change {
             left: effect.filter(|_| is_removal).map(|effect| effect.left.map(|left| selector(left.null, left.order))),
             was_marker: effect.is_some_and(|effect| effect.was_marker),
             is_expiry,
+            is_import: detail.import.is_some(),
             attribute: changed.as_ref().map(attribute),
             removes_tags: matches!(&changed, Some(ObjectChange::Tags(tags)) if tags.is_empty()),
             mirror: detail.condition.as_deref().filter(|_| entry.kind == FactKind::Delete).and_then(mirror),

@@ -5,6 +5,7 @@ use types::replication::PROBLEMS_MAX;
 
 use super::*;
 
+const SETTING: Setting = Setting { parallel: 4, has_same_name: false };
 const SECOND: u64 = 1_000_000_000;
 
 fn at(second: u64) -> Timestamp {
@@ -27,7 +28,8 @@ fn write(tracker: &mut Tracker, key: &str, second: u64, kind: ChangeKind) {
         version: None,
         left: None,
         was_marker: false,
-        is_expiry: false,
+        is_expiry: key.starts_with("expired"),
+        is_import: false,
         attribute: None,
         removes_tags: false,
         etag: None,
@@ -55,7 +57,7 @@ fn recorded(tracker: &mut Tracker) -> (u64, u64, Option<u64>) {
 }
 
 fn new(has_predecessor: bool) -> Tracker {
-    Tracker::new(Progress::default(), 4, has_predecessor, Timestamp::ZERO)
+    Tracker::new(Progress::default(), SETTING, has_predecessor, Timestamp::ZERO)
 }
 
 #[test]
@@ -120,7 +122,7 @@ fn a_comparison_resumes_at_its_oldest_open_page_and_stays_careful_while_it_holds
     let mut progress = Progress { compared: at(10), ..Progress::default() };
     progress.compare(Authority::Careful, at(10));
     progress.comparison.as_mut().unwrap().position = Some(Position::default());
-    let mut tracker = Tracker::new(progress, 4, false, at(10));
+    let mut tracker = Tracker::new(progress, SETTING, false, at(10));
     let after = |key: &str| Position { after: key.to_owned(), ..Position::default() };
     let keys = vec![("a".to_owned(), Some(order(1))), ("b".to_owned(), Some(order(11)))];
     tracker.add_page(Page { keys, next: Some(after("b")) }, false);
@@ -138,4 +140,19 @@ fn a_comparison_resumes_at_its_oldest_open_page_and_stays_careful_while_it_holds
     write(&mut tracker, "c", 21, ChangeKind::Create);
     started(&mut tracker).iter().for_each(|key| end(&mut tracker, key, Ok(Synced::Sent(1)), 21));
     assert_eq!(tracker.progress(at(22)).authority(), Authority::Normal);
+}
+
+#[test]
+fn an_expiry_does_not_release_a_held_key_but_a_client_does() {
+    let mut tracker = new(false);
+    let mut authority = |key, second, result| {
+        write(&mut tracker, key, second, ChangeKind::DeleteMarker);
+        let (_, cause) = tracker.start().unwrap();
+        end(&mut tracker, key, Ok(result), second);
+        cause.authority
+    };
+    for (key, when_held) in [("expired", Authority::Careful), ("deleted", Authority::Normal)] {
+        assert_eq!(authority(key, 1, Synced::Held("newer")), Authority::Normal);
+        assert_eq!(authority(key, 2, Synced::Unchanged), when_held);
+    }
 }
