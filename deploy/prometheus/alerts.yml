@@ -350,6 +350,24 @@ groups:
           summary: "Events wait for the notification target {{ $labels.target }}"
           runbook_url: docs/troubleshooting.md#entanglenotificationsbehind
 
+      - alert: EntangleReplicationBehind
+        expr: max by (job, bucket, target) (entangle_replication_lag_seconds and on (job, instance) entangle_ready == 1) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The copy of {{ $labels.bucket }} in the target {{ $labels.target }} is behind"
+          runbook_url: docs/troubleshooting.md#entanglereplicationbehind
+
+      - alert: EntangleReplicationHeld
+        expr: max by (job, bucket, target) (entangle_replication_held_objects and on (job, instance) entangle_ready == 1) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The copy of {{ $labels.bucket }} in the target {{ $labels.target }} has objects that may be newer than their source"
+          runbook_url: docs/troubleshooting.md#entanglereplicationheld
+
       - alert: EntangleGroupBehind
         expr: max by (job, group) (entangle_group_outbox_lag_seconds and on (job, instance) entangle_ready == 1) > 60
         for: 2m

@@ -605,6 +605,52 @@ tests:
               summary: Events wait for the notification target bad
               runbook_url: docs/troubleshooting.md#entanglenotificationsbehind
 
+  - name: EntangleReplicationBehind
+    interval: 1m
+    input_series:
+      - { series: 'entangle_ready{job="e",instance="a"}', values: 1+0x90 }
+      - { series: 'entangle_ready{job="e",instance="b"}', values: 1+0x90 }
+      - { series: 'entangle_ready{job="e",instance="cut-off"}', values: 0+0x90 }
+      - { series: 'entangle_replication_lag_seconds{job="e",instance="a",bucket="bad",target="offsite"}', values: 0+60x90 }
+      - { series: 'entangle_replication_lag_seconds{job="e",instance="b",bucket="bad",target="offsite"}', values: 0+60x90 }
+      - { series: 'entangle_replication_lag_seconds{job="e",instance="a",bucket="good",target="offsite"}', values: 600+0x90 }
+      - { series: 'entangle_replication_lag_seconds{job="e",instance="cut-off",bucket="good",target="offsite"}', values: 0+60x90 }
+      - { series: 'entangle_replication_lag_seconds{job="e",instance="a",bucket="unknown",target="offsite"}', values: Inf Inf Inf Inf Inf Inf Inf }
+    alert_rule_test:
+      - alertname: EntangleReplicationBehind
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, bucket: unknown, target: offsite }
+            exp_annotations:
+              summary: The copy of unknown in the target offsite is behind
+              runbook_url: docs/troubleshooting.md#entanglereplicationbehind
+      - alertname: EntangleReplicationBehind
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, bucket: bad, target: offsite }
+            exp_annotations:
+              summary: The copy of bad in the target offsite is behind
+              runbook_url: docs/troubleshooting.md#entanglereplicationbehind
+
+  - name: EntangleReplicationHeld
+    interval: 1m
+    input_series:
+      - { series: 'entangle_ready{job="e",instance="a"}', values: 1+0x90 }
+      - { series: 'entangle_ready{job="e",instance="b"}', values: 1+0x90 }
+      - { series: 'entangle_ready{job="e",instance="cut-off"}', values: 0+0x90 }
+      - { series: 'entangle_replication_held_objects{job="e",instance="a",bucket="bad",target="offsite"}', values: 1+0x90 }
+      - { series: 'entangle_replication_held_objects{job="e",instance="b",bucket="bad",target="offsite"}', values: 1+0x90 }
+      - { series: 'entangle_replication_held_objects{job="e",instance="a",bucket="good",target="offsite"}', values: 0+0x90 }
+      - { series: 'entangle_replication_held_objects{job="e",instance="cut-off",bucket="good",target="offsite"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleReplicationHeld
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, bucket: bad, target: offsite }
+            exp_annotations:
+              summary: The copy of bad in the target offsite has objects that may be newer than their source
+              runbook_url: docs/troubleshooting.md#entanglereplicationheld
+
   - name: EntangleGroupBehind
     interval: 1m
     input_series:
