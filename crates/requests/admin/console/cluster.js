@@ -17,7 +17,10 @@ export const GROUP_LAG_MS_MAX = 30_000;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 
-/** @typedef {{ tone: "warn" | "bad", title: string, advice: string, page: string, unknown?: boolean }} Problem */
+/**
+ * A problem that `isAdvisory` does not change the state that the node reports, so it cannot explain that state.
+ * @typedef {{ tone: "warn" | "bad", title: string, advice: string, page: string, isAdvisory?: boolean }} Problem
+ */
 /** @typedef {MeshNode & { up: boolean, own: boolean, arbiter: boolean }} Member */
 /** @typedef {{ from: Member, to: Member, state: "direct" | "relayed" | "down", via?: Member, link?: MeshLink }} Pair */
 
@@ -189,6 +192,9 @@ export function problemsOf(status) {
   const problems = [];
   /** @type {(tone: Problem["tone"], title: string, advice: string, page: string) => void} */
   const add = (tone, title, advice, page) => problems.push({ tone, title, advice, page: pathOf(page) });
+  /** @type {typeof add} */
+  const advise = (tone, title, advice, page) =>
+    problems.push({ tone, title, advice, page: pathOf(page), isAdvisory: true });
   const { health, space, mesh } = status;
   const members = membersOf(status);
   const stalled = members.filter(({ replica }) => stalledDiskOf(replica));
@@ -212,7 +218,7 @@ export function problemsOf(status) {
     );
   }
   if (status.quarantined) {
-    add(
+    advise(
       "warn",
       "This restored copy is quarantined",
       "It expires nothing, sends no events and writes to no vault. If it replaces its source for good, run “entangle cluster release”.",
@@ -231,7 +237,7 @@ export function problemsOf(status) {
     const report = activity.members.find((report) => report.replica === replica);
     if (!report) continue;
     if (Math.abs(report.clock_offset_ms ?? 0) > CLOCK_OFFSET_MS_MAX)
-      add(
+      advise(
         "warn",
         `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`,
         "Check NTP on that machine.",
@@ -249,7 +255,7 @@ export function problemsOf(status) {
       );
     if (report.disk_free < 2 * report.disk_reserve && !own && !isFull(status, replica)) {
       const advice = `Add space or delete objects. It refuses writes below ${bytes(report.disk_reserve)}.`;
-      add(
+      advise(
         report.disk_free < report.disk_reserve ? "bad" : "warn",
         `Only ${bytes(report.disk_free)} is free on ${name}`,
         advice,
@@ -268,7 +274,7 @@ export function problemsOf(status) {
         link.udp_fault === "small_mtu"
           ? "The path drops UDP datagrams of 1,200 bytes. Raise its MTU to at least 1,280 bytes."
           : "UDP is blocked. Open their mesh ports for UDP in both directions.";
-      add("warn", `${from.name} reaches ${to.name} over TCP`, cause, "#warnings");
+      advise("warn", `${from.name} reaches ${to.name} over TCP`, cause, "#warnings");
     }
   }
   for (const { name } of members.filter(({ replica }) => isFull(status, replica)))
@@ -276,7 +282,7 @@ export function problemsOf(status) {
   for (const { full_in_seconds, first_full } of status.group_space ?? []) {
     if (full_in_seconds && full_in_seconds < FULL_IN_S_MIN) {
       const title = `${first_full} will be full in about ${duration(full_in_seconds)}`;
-      add(
+      advise(
         "warn",
         title,
         "That assumes the growth of the last day. Add space or delete objects.",
@@ -286,7 +292,7 @@ export function problemsOf(status) {
   }
   if (space.disk_free < 2 * space.disk_reserve && !isFull(status, status.replica)) {
     const advice = `Add space or delete objects. Writes are refused below ${bytes(space.disk_reserve)}.`;
-    add(
+    advise(
       space.disk_free < space.disk_reserve ? "bad" : "warn",
       `Only ${bytes(space.disk_free)} is free on this node`,
       advice,
@@ -414,17 +420,18 @@ function groupProblems({ health, group }, shown) {
   const groups = health.cluster?.groups;
   if (!groups) {
     const page = pathOf("#entanglehealthunknown");
-    return [{ tone: "warn", title: "The health is unknown", advice: "Upgrade this group.", page, unknown: true }];
+    return [{ tone: "warn", title: "The health is unknown", advice: "Upgrade this group.", page }];
   }
   return groups.flatMap(({ id, name, state, problems }) => {
     /** @type {Problem["tone"]} */
     const tone = state === "unavailable" ? "bad" : "warn";
-    if (state === "healthy" || (id === group && shown.some((problem) => problem.tone === tone))) return [];
+    const isExplained = id === group && shown.some((problem) => problem.tone === tone && !problem.isAdvisory);
+    if (state === "healthy" || isExplained) return [];
     const unknown = state === "unknown";
     const subject = groups.length > 1 ? `the group ${name}` : "the cluster";
     const title = capitalized(`${unknown ? "the health of " : ""}${subject} is ${state}`);
     const page = pathOf(unknown ? "#entanglehealthunknown" : `#entanglegroup${state}`);
-    return [{ tone, title, advice: `Cause: ${problems.join("; ")}.`, page, unknown }];
+    return [{ tone, title, advice: `Cause: ${problems.join("; ")}.`, page }];
   });
 }
 
@@ -442,12 +449,13 @@ export function toleranceOf(verdict) {
 }
 
 /**
+ * The state as `entangle status` reports it, in the tone of the worst problem.
  * @param {Status} status
  * @returns {{ tone: "good" | "warn" | "bad", word: string }}
  */
 export function verdictOf(status) {
-  const problems = problemsOf(status);
-  const tone = problems[0]?.tone ?? "good";
-  const warn = problems.every(({ unknown }) => unknown) ? "Unknown" : "Degraded";
-  return { tone, word: status.ready ? { good: "Healthy", warn, bad: "Needs attention" }[tone] : "Unavailable" };
+  const tone = problemsOf(status)[0]?.tone ?? "good";
+  const state = status.ready ? (status.health.cluster?.state ?? "unknown") : "unavailable";
+  const healthy = { good: "Healthy", warn: "Healthy, with warnings", bad: "Healthy, with errors" }[tone];
+  return { tone, word: state === "healthy" ? healthy : capitalized(state) };
 }
