@@ -39,7 +39,9 @@ test("every runbook is complete without a sign-in, and every link to one leads t
     headings.push(`#/${address}`, ...anchors.map((anchor) => `#/${address}?at=${anchor}`));
     links.push(...(await article.locator("a[href^='#']").evaluateAll((all) => all.map(({ hash }) => hash))));
   }
-  const scripts = ["cluster.js", "pages/backups.js", "pages/jobs.js"].map((file) => readFileSync(`console/${file}`));
+  const scripts = ["cluster.js", "copies.js", "pages/backups.js", "pages/jobs.js"].map((file) =>
+    readFileSync(`console/${file}`),
+  );
   const named = [...scripts.join().matchAll(/"(runbooks\/[\w-]+)"|(?:"|troubleshooting\.md)#([\w-]+)"/g)];
   links.push(...named.map(([, runbook, anchor]) => (runbook ? `#/${runbook}` : `#/runbooks?at=${anchor}`)));
   expect(named.length).toBeGreaterThan(20);

@@ -1,10 +1,12 @@
 // The status of the node, polled once for all pages, and what it means for the cluster.
 
 import { ApiError, chosen, get, repeat, request, unreachable } from "./api.js";
+import { BEHIND, problemsOfCopy } from "./copies.js";
 import { ago, bytes, capitalized, counted, duration, offset } from "./format.js";
 
 const POLL_MS = 2000;
 const ACTIVITY_POLL_MS = 3000;
+const COPIES_POLL_MS = 5000;
 /** Clocks that differ by more may keep a member from writing. */
 const CLOCK_OFFSET_MS_MAX = 500;
 const TARGET_LAG_MS_MAX = 60_000;
@@ -41,6 +43,12 @@ export const status = () => latest;
  * @type {{ members: Activity[] }}
  */
 export const activity = { members: [] };
+
+/**
+ * The copies of buckets in other stores, or why they could not be read.
+ * @type {{ copies?: BucketCopy[], trouble?: string }}
+ */
+let replication = {};
 
 /**
  * The space of the group that the pages show.
@@ -87,6 +95,14 @@ export function watchStatus(signal, changed) {
   void repeat(ACTIVITY_POLL_MS, signal, async () =>
     Object.assign(activity, await get("activity", signal).catch(() => ({ members: [] }))),
   );
+  replication = {};
+  // So has this, because the node waits for every group.
+  void repeat(COPIES_POLL_MS, signal, async () => {
+    const read = await /** @type {Promise<Replication>} */ (get("replication", signal)).catch((error) => ({
+      trouble: error.message,
+    }));
+    if (!signal.aborted) replication = read;
+  });
 }
 
 /**
@@ -343,6 +359,11 @@ export function problemsOf(status) {
       add("warn", `The notification target ${name} is failing`, `Its events wait. The error is: ${trouble}`, page);
     else if (lag_ms > TARGET_LAG_MS_MAX)
       add("warn", `The notification target ${name} is behind`, "Check whether it keeps up, under Events.", page);
+  }
+  for (const problem of replication.copies?.flatMap(problemsOfCopy) ?? []) problems.push({ tone: "warn", ...problem });
+  if (replication.trouble && status.ready) {
+    const title = "It is unknown whether copies in other stores lag";
+    problems.push({ tone: "warn", title, advice: `The error is: ${replication.trouble}`, page: BEHIND });
   }
   const silence_ms = status.groups?.root_contact_age_ms ?? 0;
   if (silence_ms > GROUP_LAG_MS_MAX) {

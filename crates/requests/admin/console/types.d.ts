@@ -177,6 +177,26 @@ interface Target {
   trouble: string | null;
 }
 
+interface Replication {
+  targets: { name: string; address: string; buckets: string[] }[];
+  copies: BucketCopy[];
+}
+
+interface BucketCopy {
+  bucket: string;
+  target: string;
+  destination: string;
+  lag_ms: number;
+  lag_known: boolean;
+  trouble: string | null;
+  compared: number | null;
+  objects: number;
+  bytes: number;
+  refused: number;
+  held: number;
+  problems: { key: string; reason: string; held: boolean }[];
+}
+
 interface GroupSpace {
   group: number;
   name: string;

@@ -1,14 +1,15 @@
-// The cluster's backups: their schedule, verifications, drills, and the state of the recovery kit.
+// The cluster's backups: their schedule, verifications, drills, the state of the recovery kit, and replication.
 
 import { get, native } from "../api.js";
 import { status } from "../cluster.js";
 import { confirm } from "../dialogs.js";
-import { h } from "../dom.js";
+import { h, patch } from "../dom.js";
 import { ago, capitalized, counted, date, duration, moment } from "../format.js";
 import { withLinks, withRunbook } from "../manual.js";
 import { href } from "../router.js";
 import { badge, button, card, copyable, facts, heading, live, name, notice, table, toast } from "../ui.js";
 import { backupKeyNotice } from "./access.js";
+import { liveCopies } from "./replication.js";
 
 const ROUTE = "backup-schedule";
 const WRITE_KIT = "entangle kit write entangle-kit.txt";
@@ -33,10 +34,13 @@ const TASKS = {
 
 /** @param {View} view */
 export function backupsPage({ session, signal }) {
+  // The history is long, so it follows the copies. They load by themselves, because they wait for every group.
+  const runs = h("div", "stack");
   const draw = async () => {
     /** @type {[Backups, Status]} */
     const [backups, now] = await Promise.all([get(ROUTE, signal), status()]);
     const { schedule, suspended, problems, history } = backups;
+    patch(runs, history.length > 0 && historyCard(history));
     return [
       problems.map((problem) =>
         notice("bad", "", withRunbook(capitalized(problem), "docs/troubleshooting.md#entanglescheduledbackupfailing")),
@@ -45,11 +49,16 @@ export function backupsPage({ session, signal }) {
       !schedule && unscheduled(now),
       tasksCard(backups, session),
       schedule && h("div", "columns", scheduleCard(schedule, backups.has_credentials), kitCard(backups.kit)),
-      history.length > 0 && historyCard(history),
     ];
   };
   const restore = h("a", { class: "button", href: href("runbooks/lost-cluster") }, "How to restore");
-  return [heading("Backups", "", restore), backupKeyNotice(signal), live(signal, 2000, draw)];
+  return [
+    heading("Backups", "", restore),
+    backupKeyNotice(signal),
+    live(signal, 2000, draw),
+    liveCopies(session, signal),
+    runs,
+  ];
 }
 
 /** @param {Status} now */
