@@ -19,11 +19,15 @@ const PAGES = {
   changes: "buckets/telemetry/changes",
   settings: "buckets/documents/settings",
   cors: "buckets/documents/settings/cors",
+  lifecycle: "buckets/documents/settings/lifecycle",
+  notifications: "buckets/documents/settings/notification",
+  snapshots: "buckets/documents/snapshots",
   uploads: "buckets/documents/uploads",
   connect: "connect?bucket=documents",
   events: "events",
   groups: "groups",
   backups: "backups",
+  runbooks: "runbooks",
   runbook: "runbooks/lost-disk",
   audit: "audit",
   proofs: "proofs",
@@ -129,6 +133,7 @@ test("every page, in light and dark and on a phone", async ({ page }) => {
     await visit(page, "autopilot");
     await page.getByRole("button", { name: "Explain app-config" }).click();
     await page.getByRole("dialog").waitFor();
+    await expect(page.getByRole("dialog").getByRole("heading")).toBeInViewport();
     await shoot(`explain-${look}`);
   }
   running.abort();

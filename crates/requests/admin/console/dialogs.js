@@ -134,6 +134,8 @@ function open(title, content) {
   );
   document.body.append(dialog);
   dialog.showModal();
+  // The focus may be on a button at the end, and a long dialog would open scrolled to it.
+  dialog.scrollTop = 0;
   return dialog;
 }
 

@@ -26,7 +26,9 @@ export function markdown(text, link) {
     if (line.startsWith("```")) {
       const code = take((next) => !next.startsWith("```")).join("\n");
       lines.shift();
-      blocks.push(line === "```text" ? h("pre", "output", code) : snippet("the commands", code));
+      blocks.push(
+        line === "```text" ? h("pre", { class: "output", tabindex: 0 }, code) : snippet("the commands", code),
+      );
     } else if (/^#+ /.test(line)) blocks.push(heading(line, link));
     else if (line.startsWith("|")) blocks.push(table([line, ...take((next) => next.startsWith("|"))], link));
     else if (ITEM.test(line)) blocks.push(list([line, ...take((next) => ITEM.test(next) || /^ +\S/.test(next))], link));

@@ -80,7 +80,7 @@ export const editable = (value, action) => h("div", "editable", h("div", "", val
 
 /**
  * A table whose rows become stacked lists on a phone.
- * @param {[label: string, style?: string][]} columns The styles are `wide`, `key`, `number`, `check` and `tools`.
+ * @param {[label: string, style?: string][]} columns The styles are `wide`, `key`, `number`, `answer`, `check` and `tools`.
  * @param {Child[][]} rows
  */
 export function table(columns, rows) {

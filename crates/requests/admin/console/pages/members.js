@@ -94,9 +94,9 @@ export function membersPage({ session, signal }) {
       ];
     };
     const columns = /** @type {[string, string?][]} */ ([
-      ["Name", "wide"],
+      ["Name", "wide key"],
       ["Region"],
-      ["State", "key"],
+      ["State", "wide"],
       ["Version"],
       ["Uptime", "number"],
       ["Free space", "number"],

@@ -5,18 +5,24 @@ import { h } from "../dom.js";
 import { bytes, capitalized, microseconds } from "../format.js";
 import { badge, card, name, notice, table } from "../ui.js";
 
+/** @type {[string, string][]} */
+const QUESTIONS = [
+  ["Keeps serving", "answer"],
+  ["Writes survive", "answer"],
+];
+
 /** @param {Status} status */
 export function regionsCard({ region_losses: losses = [] }) {
   const row = (/** @type {RegionLoss} */ loss) => [
     h("strong", "", name(loss.region)),
     ...answers(loss),
-    loss.reasons.length ? loss.reasons.map((reason) => h("div", "", capitalized(reason))) : "–",
+    loss.reasons.length ? loss.reasons.map((reason) => h("div", "", capitalized(reason))) : "",
   ];
   return (
     losses.length > 1 &&
     card(
       { title: "Loss of a region", note: "In addition to what has failed already" },
-      table([["Without region"], ["Keeps serving"], ["Writes survive"], ["Reason", "wide"]], losses.map(row)),
+      table([["Without region"], ...QUESTIONS, ["Reason", "wide"]], losses.map(row)),
     )
   );
 }
@@ -40,10 +46,7 @@ export async function planCard(signal) {
     ...plan.losses.map((loss) => [name(loss.region), ...answers(loss), loss.writes.map(latency)]),
   ];
   return [
-    card(
-      { title: "Plan", note },
-      table([["Lost region"], ["Keeps serving"], ["Writes survive"], ["Expected write latency", "wide"]], rows),
-    ),
+    card({ title: "Plan", note }, table([["Lost region"], ...QUESTIONS, ["Expected write latency", "wide"]], rows)),
     notes.length > 0 && notice("info", "About this plan", notes.join(" ")),
   ];
 }
