@@ -34,7 +34,7 @@ pub enum ReplicationError {
     #[error("the bucket {0} has a replication rule for this target; remove the rule first, or force the removal")]
     InUse(String),
     /// The store has failed the test.
-    #[error("{0} cannot be used: {1}")]
+    #[error("the bucket {} cannot be used: {}", .0, .1.trim_end_matches('.'))]
     Unusable(String, String),
     /// The change was not executed, or its outcome is unknown.
     #[error(transparent)]
