@@ -325,16 +325,3 @@ pub fn encoded_words(mut text: &str) -> String {
     }
     words.join(" ")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_text_is_split_into_words_between_characters() {
-        assert_eq!(encoded_words("Grüße"), "=?UTF-8?B?R3LDvMOfZQ==?=");
-        let word = |count: usize| format!("=?UTF-8?B?{}?=", BASE64.encode("ü".repeat(count)));
-        assert_eq!(encoded_words(&"ü".repeat(23)), word(23));
-        assert_eq!(encoded_words(&"ü".repeat(50)), [word(22), word(22), word(6)].join(" "));
-    }
-}

@@ -9,4 +9,5 @@ mod arena;
 mod batch;
 mod formats;
 mod in_flight;
+mod object;
 mod storage;

@@ -53,7 +53,7 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
         text += &Box::pin(super::moves::describe_status(&root, console.style)).await;
     }
     let mut json = json!({ "endpoint": extras.endpoint, "status": document });
-    text += &Box::pin(describe_copies(&remote, &mut json, console.style)).await;
+    text += &Box::pin(describe_copies(&remote, status.ready, &mut json, console.style)).await;
     let mut report = Report { exit: exit(status, args.check), json, text };
     if status.mesh.as_ref().and_then(|mesh| mesh.gateways.as_ref()).is_some_and(|all| !all.is_empty()) {
         Box::pin(super::gateway_status::add_to_status(&remote, &mut report)).await;
@@ -145,7 +145,7 @@ async fn describe_permit(remote: &Remote, status: &Status) -> Option<String> {
 }
 
 /// The copies of buckets in other stores, which `json` gets too.
-async fn describe_copies(remote: &Remote, json: &mut Value, style: Style) -> String {
+async fn describe_copies(remote: &Remote, is_ready: bool, json: &mut Value, style: Style) -> String {
     let Ok(remote) = remote.without_group(COPIES_TIMEOUT) else { return String::new() };
     match super::replication::read(&remote).await {
         Ok(all) if all.copies.is_empty() => String::new(),
@@ -154,7 +154,7 @@ async fn describe_copies(remote: &Remote, json: &mut Value, style: Style) -> Str
             super::replication::describe::copies(&all.copies, false, style)
         }
         // A node that is not ready has said so, and may refuse all other routes.
-        Err(_) if json["status"]["ready"] != true => String::new(),
+        Err(_) if !is_ready => String::new(),
         Err(failure) => {
             format!("\n{}\n", style.bad(&format!("It is unknown whether copies in other stores lag: {failure}")))
         }

@@ -18,11 +18,14 @@ const ALLOWED: &[&str] = &[
     "node/src/blobs/hedging.rs", "node/src/blobs/successor.rs", "node/src/blobs/surplus.rs", "node/src/blobs/writer.rs",
     "node/src/group/read/stale.rs", "node/src/group/watch/tail.rs", "node/src/host/lifetime.rs",
     "bodies/src/connection.rs", "kms/src/command.rs", "admin/src/native/detached.rs", "frontend/src/forwarded/", "s3wire/",
+    // The keys of a job that waits for them, and the abort of an upload whose job has ended.
+    "replication/src/sender/mod.rs", "replication/src/upload.rs",
     // Code that also runs without a node, and so has no runner.
     "gateway/", "serving/src/port.rs", "frontend/src/access_log.rs", "qkd/src/kme/", "recovery/", "import/", "bench/",
 ];
 /// Calls whose futures may be spawned: jobs of the runner, and the HTTP server, whose end stops the node.
-const SUPERVISED: [[&str; 3]; 3] = [["node", ".", "run_job"], ["events", "::", "dispatch"], ["ports", ".", "run"]];
+const SUPERVISED: [[&str; 3]; 4] =
+    [["node", ".", "run_job"], ["events", "::", "dispatch"], ["replication", "::", "dispatch"], ["ports", ".", "run"]];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

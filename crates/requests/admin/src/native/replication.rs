@@ -62,9 +62,11 @@ impl NativeRoutes {
     ) -> S3Result<S3Response<Body>> {
         let (node, principal) = (&self.node, context.caller.name());
         match document(context, ("change of replication", SMALL_DOCUMENT_LEN_MAX))? {
-            ReplicationChange::AddTarget(new) => targets::add(node, principal, *new).await.map_err(refused)?,
+            ReplicationChange::AddTarget(new) => {
+                targets::add(node, principal, *new).await.map_err(|error| refused(&error))?;
+            }
             ReplicationChange::Resync(resync) => {
-                targets::resync(node, principal, &resync).await.map_err(refused)?;
+                targets::resync(node, principal, &resync).await.map_err(|error| refused(&error))?;
                 let map = node.map();
                 let owns = |group: &&GroupInfo| map.route(&resync.bucket).is_some_and(|route| route.has(group.id));
                 let owners: Vec<GroupInfo> =
@@ -83,7 +85,7 @@ impl NativeRoutes {
 
     pub(super) async fn check_copy(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
         let request: Check = document(context, ("check", SMALL_DOCUMENT_LEN_MAX))?;
-        let work = Box::pin(Checker::new(&self.node, &request).await.map_err(refused)?.run());
+        let work = Box::pin(Checker::new(&self.node, &request).await.map_err(|error| refused(&error))?.run());
         let mut stopped = self.stopped.clone();
         let work = Box::pin(async move {
             tokio::select! {
@@ -128,9 +130,9 @@ fn add(copies: &mut Vec<BucketCopy>, group: &str, mut part: BucketCopy) {
     }
 }
 
-pub(super) fn refused(reason: ReplicationError) -> S3Error {
+pub(super) fn refused(reason: &ReplicationError) -> S3Error {
     let custom = |code, status| error::custom(code, status, error::sentence(&reason.to_string()));
-    match &reason {
+    match reason {
         ReplicationError::Invalid(_) => custom("InvalidTarget", StatusCode::BAD_REQUEST),
         ReplicationError::NoRule(_) => custom("NoSuchReplicationRule", StatusCode::NOT_FOUND),
         ReplicationError::InUse(_) => custom("TargetInUse", StatusCode::CONFLICT),

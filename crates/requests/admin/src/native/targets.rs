@@ -83,7 +83,7 @@ impl NativeRoutes {
                 "a store gets no events; `entangle replication remove` ends a copy".to_owned(),
             )),
         };
-        changed.map(|()| true).map_err(super::replication::refused)
+        changed.map(|()| true).map_err(|error| super::replication::refused(&error))
     }
 
     /// Refuses a removal that would drop the events of another group.
