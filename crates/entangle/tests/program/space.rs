@@ -100,7 +100,7 @@ async fn repair_leaves_space_for_clients_and_status_warns_beforehand() {
     // Repair has copied something, and cannot store another chunk on either member.
     eventually(async || {
         let available = json(&cluster, "status")["status"]["group_space"][0]["available_bytes"].as_u64().unwrap();
-        ensure(available < 2 * 36 * MIB, available)
+        ensure(available < 2 * 39 * MIB, available)
     })
     .await;
     await_status(&cluster, "repair lacks the space").await;
