@@ -103,8 +103,6 @@ async fn after_a_gap_in_the_ledger_both_sides_are_compared() {
     segments(&place, "data").into_iter().for_each(|path| fs::remove_file(path).unwrap());
 
     let (node, store) = (place.serve(&SMALL_SEGMENTS), other.serve(&["--s3", &address]));
-    await_copy(&place, &node, |copy| copy["trouble"].to_string().contains("could not be read"));
-    succeeds(&place, &node, "scrub --accept-loss");
     assert_eq!(await_copy(&place, &node, is_idle)["held"], 0);
     assert_eq!(keys(&store).await, keys(&node).await);
     assert!(node.log().contains("comparing both sides"), "{}", node.log());

@@ -1,10 +1,12 @@
 //! Makes the copy of one key equal to the key's present state, as far as the rules and the authority allow.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use catalog::rows::ObjectRow;
 use node::CachedObject;
 use types::OrderKey;
+use types::command::Versioning;
 use types::replication::Authority;
 
 use crate::compare::{self, Difference, Evidence};
@@ -33,7 +35,7 @@ pub(crate) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Cause {
     pub(crate) authority: Authority,
-    /// The version that was written.
+    /// The version that was written, or whose tags were changed.
     pub(crate) written: Option<OrderKey>,
     /// The copy cannot have that version, so asking for it would be wasted.
     pub(crate) is_new: bool,
@@ -43,11 +45,29 @@ pub(crate) struct Cause {
     pub(crate) is_indirect: bool,
     /// It is part of a comparison, or repeats a problem.
     pub(crate) is_search: bool,
+    /// What is known against the copy's object when the job begins.
+    pub(crate) suspicion: Suspicion,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Suspicion {
+    None,
+    /// A careful comparison may yet hold it.
+    Unchecked,
+    Held,
 }
 
 impl Cause {
     pub(crate) fn of(authority: Authority) -> Self {
-        Self { authority, written: None, is_new: false, sets_tags: false, is_indirect: false, is_search: false }
+        Self {
+            authority,
+            written: None,
+            is_new: false,
+            sets_tags: false,
+            is_indirect: false,
+            is_search: false,
+            suspicion: Suspicion::None,
+        }
     }
 
     pub(crate) fn of_search(authority: Authority) -> Self {
@@ -64,6 +84,7 @@ impl Cause {
             sets_tags: self.sets_tags || later.sets_tags,
             is_indirect: (self.is_indirect || later.is_indirect) && !is_direct(self) && !is_direct(later),
             is_search: self.is_search || later.is_search,
+            suspicion: Suspicion::None,
         }
     }
 }
@@ -89,8 +110,14 @@ impl Link {
     }
 
     pub(crate) async fn sync(&self, key: &str, cause: Cause) -> Result<Synced, Failure> {
+        let is_careful = cause.authority == Authority::Careful;
+        let keeps_hold = is_careful && cause.suspicion == Suspicion::Held && (cause.is_indirect || cause.is_search);
         match self.source.wanted(key)? {
-            Wanted::Kept if cause.is_search && cause.authority == Authority::Careful => self.look_for_loss(key).await,
+            // The rules demand nothing now, but the next change could destroy what is held.
+            Wanted::Kept | Wanted::Unselected if keeps_hold && self.keeps_key(key, true).await? => {
+                Ok(self.remote.head_surely(key).await?.map_or(Synced::Unchanged, |_| Synced::Held(ONLY_THERE)))
+            }
+            Wanted::Kept if is_careful && cause.is_search => self.look_for_loss(key).await,
             Wanted::Nothing | Wanted::Unselected | Wanted::Kept => Ok(Synced::Unchanged),
             Wanted::Object(object) => self.put(&object, cause).await,
             Wanted::Gone(marker) => self.delete(key, marker.as_deref().map(|marker| &marker.row), cause).await,
@@ -115,11 +142,11 @@ impl Link {
         if !self.keeps_key(&object.key, row.len == 0).await? {
             return Err(Failure::new(Kind::Refused, CHANGED_KEY));
         }
-        let (authority, is_imported) = (authority_over(row, cause), row.attributes.imported.is_some());
+        let is_imported = row.attributes.imported.is_some();
         if cause.is_new && cause.written == Some(row.order) && !is_imported {
             return upload::send(source, remote, object).await.map(Synced::Sent);
         }
-        let is_from_there = authority < Authority::Forced && self.is_from_there(row).await?;
+        let is_from_there = cause.authority < Authority::Forced && self.is_from_there(row).await?;
         let Some(copy) = remote.head(&object.key).await? else {
             return if is_from_there {
                 Ok(Synced::Held(IMPORTED))
@@ -127,6 +154,8 @@ impl Link {
                 upload::send(source, remote, object).await.map(Synced::Sent)
             };
         };
+        let authority =
+            if self.may_be_uncovered(row, cause)? { Authority::Careful } else { self.authority(cause, &copy)? };
         let is_cheap =
             cause.written.is_some() && authority > Authority::Careful && !is_imported && row.len <= RESENT_LEN_MAX;
         let evidence = if is_cheap { Evidence::ETag } else { Evidence::ETagOrBytes };
@@ -140,7 +169,9 @@ impl Link {
         let Some(difference) = difference else { return Ok(Synced::Unchanged) };
         let obstacle = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms);
         match (difference, obstacle) {
-            (Difference::Tags, obstacle) if obstacle.is_none() || cause.sets_tags => {
+            (Difference::Tags, obstacle)
+                if obstacle.is_none() || cause.sets_tags || cause.authority > Authority::Careful =>
+            {
                 remote.put_tags(&object.key, &row.attributes.tags).await.map(|()| Synced::Changed)
             }
             (_, Some(reason)) => Ok(Synced::Held(reason)),
@@ -153,22 +184,54 @@ impl Link {
 
     /// Names an object that the rules leave in the copy, if a restore or a rescue has lost its write.
     async fn look_for_loss(&self, key: &str) -> Result<Synced, Failure> {
-        let Some(row) = self.source.node.takeover()? else { return Ok(Synced::Unchanged) };
-        let lost = row.takeover.last_entry.unix_ms().saturating_sub(999)..=row.at.unix_ms();
+        let Some(lost) = self.lost_time()? else { return Ok(Synced::Unchanged) };
         let is_lost = self.extra(key).await?.is_some_and(|copy| copy.modified_ms.is_none_or(|ms| lost.contains(&ms)));
         Ok(if is_lost { Synced::Held(LOST) } else { Synced::Unchanged })
     }
 
     async fn delete(&self, key: &str, marker: Option<&ObjectRow>, cause: Cause) -> Result<Synced, Failure> {
         let Some(copy) = self.extra(key).await? else { return Ok(Synced::Unchanged) };
-        let (authority, is_from_there) = match marker {
-            Some(row) => (authority_over(row, cause), self.is_from_there(row).await?),
-            None => (cause.authority, false),
-        };
-        match obstacle(authority, is_from_there, None, copy.modified_ms) {
+        let (mut authority, mut marked_ms, mut is_from_there) = (self.authority(cause, &copy)?, None, false);
+        if let Some(marker) = marker {
+            is_from_there = self.is_from_there(marker).await?;
+            if authority == Authority::Normal && self.may_be_uncovered(marker, cause)? {
+                (authority, marked_ms) = (Authority::Careful, Some(marker.modified_ms()));
+            }
+        }
+        match obstacle(authority, is_from_there, marked_ms, copy.modified_ms) {
             Some(reason) => Ok(Synced::Held(reason)),
             None => self.remote.delete(key).await.map(|()| Synced::Changed),
         }
+    }
+
+    /// Lifecycle rules catch up right after a restore, before the comparison has found the objects of the lost time.
+    fn authority(&self, cause: Cause, copy: &Head) -> Result<Authority, Failure> {
+        let may_be_lost = cause.is_indirect
+            && cause.suspicion == Suspicion::Unchecked
+            && self.lost_time()?.is_some_and(|lost| copy.modified_ms.is_none_or(|ms| lost.contains(&ms)));
+        Ok(if may_be_lost && cause.authority == Authority::Normal { Authority::Careful } else { cause.authority })
+    }
+
+    /// Whether a version may be current only because of a permanent deletion, which has an authority of its own.
+    fn may_be_uncovered(&self, row: &ObjectRow, cause: Cause) -> Result<bool, Failure> {
+        let Source { node, pair, .. } = &*self.source;
+        Ok(cause.authority == Authority::Normal
+            && match cause.written {
+                Some(written) => written > row.order,
+                None => {
+                    !pair.basis.deletions
+                        && node.bucket(&pair.bucket)?.is_some_and(|it| it.versioning != Versioning::Off)
+                }
+            })
+    }
+
+    /// The times, as a store shows them, whose writes the last restore or rescue has lost.
+    fn lost_time(&self) -> Result<Option<RangeInclusive<u64>>, Failure> {
+        Ok(self
+            .source
+            .node
+            .takeover()?
+            .map(|row| row.takeover.last_entry.unix_ms().saturating_sub(999)..=row.at.unix_ms()))
     }
 
     /// Whether an import brought this version from the copy's bucket, and nobody has changed it here. An import keeps the name of
@@ -189,15 +252,6 @@ impl Link {
             Some(version) => Ok(self.remote.etag_of_version(&object.key, version).await? == Some(object.row.etag())),
             None => Ok(false),
         }
-    }
-}
-
-/// A write gives no authority to send an older version. That one shows only because of a later permanent deletion, which has its own.
-fn authority_over(row: &ObjectRow, cause: Cause) -> Authority {
-    if cause.authority == Authority::Normal && cause.written > Some(row.order) {
-        Authority::Careful
-    } else {
-        cause.authority
     }
 }
 

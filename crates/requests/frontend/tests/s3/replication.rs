@@ -180,6 +180,10 @@ async fn only_what_the_rules_select_leaves_and_no_permanent_deletion() {
     assert_eq!(keys(&theirs).await, ["in/a", "in/purged", "late"]);
     assert_eq!(text(&theirs, "in/a").await, "2");
     assert_eq!(await_copy(&client, |_| true).await["problems"][0]["key"], "in/a");
+    // A change of tags gives no authority to send the uncovered version.
+    set_tag(&client, "in/a", "yes").await;
+    drain(&client).await;
+    assert_eq!(text(&theirs, "in/a").await, "2");
     let erasure = native(&client, "POST", "erasures", &json!({ "bucket": "bkt", "key": "in/a" })).send().await;
     assert_eq!(
         parse(&erasure)["targets"],

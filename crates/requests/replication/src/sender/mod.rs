@@ -41,6 +41,8 @@ const UNRECORDED_NS_MAX: u64 = 3600 * 1_000_000_000;
 /// How often a new text of a lasting failure is recorded.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(60);
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
+/// A part of the ledger that stays unreadable counts as a gap, so that the copy does not wait for its repair.
+const READ_FAILURES_MAX: u32 = 5;
 
 /// All that a sender is started with. If any of it changes, the sender is replaced.
 #[derive(Clone, PartialEq, Eq)]
@@ -105,8 +107,13 @@ async fn take_over(
     let is_described = stored.as_ref().is_some_and(|stored| pair.is_described_by(&stored.basis));
     let stored = stored.filter(|stored| pair.continues(&stored.basis));
     // A careful comparison would hold what clients have deleted between the change of the basis and now.
-    let start = stored.is_none().then(|| last_change(node, pair));
+    let starts_deleting = stored.as_ref().is_some_and(|stored| pair.basis.deletions && !stored.basis.deletions);
+    let start = (stored.is_none() || starts_deleting).then(|| last_change(node, pair));
     let mut progress = stored.unwrap_or_default();
+    if starts_deleting {
+        // The deletions that wait in the ledger were not meant to be passed on.
+        skip_ledger(&mut progress, Authority::Careful, node);
+    }
     if !is_described {
         progress.compare(Authority::Careful, now);
     }
@@ -114,9 +121,9 @@ async fn take_over(
     if let Some(cursor) = progress.cursor {
         match node.watch_for_copy(&pair.bucket, WatchFrom::Cursor(cursor)).await {
             Ok(watch) if watch.cursor() == cursor => resumed = Some(watch),
-            // The retention has removed changes after the cursor.
-            Ok(_) => skip_ledger(&mut progress, Authority::Normal, node),
-            Err(WatchError::OtherHistory) => skip_ledger(&mut progress, Authority::Careful, node),
+            // The retention has removed changes after the cursor, or they are lost.
+            Ok(_) | Err(WatchError::Read(_)) => note_gap(&mut progress, Authority::Normal, node, pair),
+            Err(WatchError::OtherHistory) => note_gap(&mut progress, Authority::Careful, node, pair),
             Err(error) => return Err(error.into()),
         }
     }
@@ -141,6 +148,11 @@ async fn take_over(
     Ok(is_recorded.then(|| (progress, resumed.unwrap_or(fresh), token != 0)))
 }
 
+fn note_gap(progress: &mut Progress, authority: Authority, node: &Node, Pair { bucket, target, .. }: &Pair) {
+    tracing::warn!(bucket, target = target.name, "the ledger lacks changes that are not copied; comparing both sides");
+    skip_ledger(progress, authority, node);
+}
+
 /// Gives up the changes that wait in the ledger. A comparison finds them instead.
 fn skip_ledger(progress: &mut Progress, authority: Authority, node: &Node) {
     let since = progress.waiting_since.unwrap_or_else(|| node.now());
@@ -162,11 +174,7 @@ impl Sender {
             (tracker.progress(node.now()), tracker.needs_sweep(node.now()))
         };
         match gap {
-            Some(authority) => {
-                let (bucket, target) = (&recorder.pair.bucket, &recorder.pair.target.name);
-                tracing::warn!(bucket, target, "the ledger lacks changes that are not copied; comparing both sides");
-                skip_ledger(&mut progress, authority, node);
-            }
+            Some(authority) => note_gap(&mut progress, authority, node, recorder.pair),
             None if needs_sweep => progress.compare(progress.authority(), node.now()),
             // Two members that both believe themselves on duty must not displace each other all the time.
             None => return sleep(RECORD_INTERVAL / 2).await,
@@ -178,9 +186,13 @@ impl Sender {
     /// Returns if the ledger has a gap, with the most that the comparison may then do.
     async fn read_ledger(&self, mut watch: Watch) -> Authority {
         let Source { node, pair, rules, .. } = &*self.link.source;
+        let mut failures = 0;
         loop {
             self.await_space(CHANGES).await;
-            match watch.next(RECORD_INTERVAL).await {
+            let next = watch.next(RECORD_INTERVAL).await;
+            failures = if matches!(next, Err(WatchError::Read(_))) { failures + 1 } else { 0 };
+            match next {
+                Err(_) if failures > READ_FAILURES_MAX => return Authority::Normal,
                 Ok(_) if watch.take_skipped() > 0 => return Authority::Normal,
                 Ok(changes) => {
                     let is_covered = |key: &str| rules.covering(&pair.target.name, key).next().is_some();

@@ -38,6 +38,10 @@ impl Problems {
         self.listed.get(key).map(|(problem, _)| problem.authority)
     }
 
+    pub(super) fn holds(&self, key: &str) -> bool {
+        self.listed.get(key).is_some_and(|(problem, _)| problem.is_held)
+    }
+
     /// Whether a key is held, or could be among the unlisted ones that are.
     pub(super) fn may_hold(&self, key: &str) -> bool {
         self.listed.get(key).map_or(self.unlisted.is_some_and(|it| it.held > 0), |(problem, _)| problem.is_held)

@@ -14,7 +14,7 @@ use types::{OrderKey, Timestamp};
 use super::backlog::{BACKGROUND, Backlog, CHANGES, Work};
 use super::cause;
 use super::problems::Problems;
-use crate::sync::{Cause, Synced};
+use crate::sync::{Cause, Suspicion, Synced};
 use crate::walk::Page;
 
 /// Keys that wait in one lane before no more are read. The rest waits in the ledger or the bucket.
@@ -47,8 +47,6 @@ pub(super) struct Setting {
 
 pub(super) struct Tracker {
     setting: Setting,
-    /// Whether the copy had no object when this sender began its comparison.
-    was_empty: bool,
     /// The recorded progress when the sender began, with the counters since.
     progress: Progress,
     began: Timestamp,
@@ -77,7 +75,6 @@ impl Tracker {
         Self {
             began: now,
             setting,
-            was_empty: false,
             backlog: Backlog::new(setting.parallel),
             problems: Problems::of(&progress),
             doubts: HashMap::new(),
@@ -147,15 +144,19 @@ impl Tracker {
             self.backlog.add(&key, Work { page, ..Work::look(cause) });
         }
         self.next_page = next.map(|position| (number + 1, Arc::new(position)));
-        (self.troubles[BACKGROUND], self.was_empty) = (None, was_empty);
+        self.troubles[BACKGROUND] = None;
     }
 
     pub(super) fn start(&mut self) -> Option<(String, Cause)> {
-        let is_searching =
-            self.progress.comparison.as_ref().is_some_and(|it| it.authority == Authority::Careful) && !self.was_empty;
+        let is_searching = self.progress.comparison.as_ref().is_some_and(|it| it.authority == Authority::Careful);
         let (key, cause) = self.backlog.start()?;
-        if cause.is_indirect && (is_searching || self.problems.may_hold(&key)) {
+        if cause.is_indirect && self.problems.may_hold(&key) {
             cause.authority = Authority::Careful;
+        }
+        if self.problems.holds(&key) {
+            cause.suspicion = Suspicion::Held;
+        } else if is_searching {
+            cause.suspicion = Suspicion::Unchecked;
         }
         cause.authority = self.problems.authority(&key).map_or(cause.authority, |it| it.max(cause.authority));
         Some((key, *cause))
@@ -226,7 +227,13 @@ impl Tracker {
         let is_handover =
             is_exposed && self.handover.as_mut().is_some_and(|end| now < *end.get_or_insert(now.plus_ns(LATE_NS)));
         // A late write is newer than the source by the store's clock, so only the authority of a change can undo it.
-        let again = Work { from: work.from, ..Work::look(Cause::of(work.cause.authority.min(Authority::Normal))) };
+        let again = Work {
+            from: work.from,
+            ..Work::look(Cause {
+                written: work.cause.written,
+                ..Cause::of(work.cause.authority.min(Authority::Normal))
+            })
+        };
         if let Some((due, earlier)) = self.doubts.remove(key) {
             self.doubts.insert(key.to_owned(), (due, earlier.merge(again)));
         } else if (is_in_doubt || is_handover) && self.doubts.len() < DOUBTS_MAX {
