@@ -35,7 +35,7 @@ pub(crate) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Cause {
     pub(crate) authority: Authority,
-    /// The version that was written, or whose tags were changed.
+    /// The version that was written.
     pub(crate) written: Option<OrderKey>,
     /// The copy cannot have that version, so asking for it would be wasted.
     pub(crate) is_new: bool,
@@ -45,16 +45,8 @@ pub(crate) struct Cause {
     pub(crate) is_indirect: bool,
     /// It is part of a comparison, or repeats a problem.
     pub(crate) is_search: bool,
-    /// What is known against the copy's object when the job begins.
-    pub(crate) suspicion: Suspicion,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Suspicion {
-    None,
-    /// A careful comparison may yet hold it.
-    Unchecked,
-    Held,
+    /// The key is listed as held when the job begins.
+    pub(crate) is_held: bool,
 }
 
 impl Cause {
@@ -66,7 +58,7 @@ impl Cause {
             sets_tags: false,
             is_indirect: false,
             is_search: false,
-            suspicion: Suspicion::None,
+            is_held: false,
         }
     }
 
@@ -84,7 +76,7 @@ impl Cause {
             sets_tags: self.sets_tags || later.sets_tags,
             is_indirect: (self.is_indirect || later.is_indirect) && !is_direct(self) && !is_direct(later),
             is_search: self.is_search || later.is_search,
-            suspicion: Suspicion::None,
+            is_held: false,
         }
     }
 }
@@ -111,7 +103,7 @@ impl Link {
 
     pub(crate) async fn sync(&self, key: &str, cause: Cause) -> Result<Synced, Failure> {
         let is_careful = cause.authority == Authority::Careful;
-        let keeps_hold = is_careful && cause.suspicion == Suspicion::Held && (cause.is_indirect || cause.is_search);
+        let keeps_hold = is_careful && cause.is_held && (cause.is_indirect || cause.is_search);
         match self.source.wanted(key)? {
             // The rules demand nothing now, but the next change could destroy what is held.
             Wanted::Kept | Wanted::Unselected if keeps_hold && self.keeps_key(key, true).await? => {
@@ -154,8 +146,7 @@ impl Link {
                 upload::send(source, remote, object).await.map(Synced::Sent)
             };
         };
-        let authority =
-            if self.may_be_uncovered(row, cause)? { Authority::Careful } else { self.authority(cause, &copy)? };
+        let authority = if self.may_be_uncovered(row, cause)? { Authority::Careful } else { cause.authority };
         let is_cheap =
             cause.written.is_some() && authority > Authority::Careful && !is_imported && row.len <= RESENT_LEN_MAX;
         let evidence = if is_cheap { Evidence::ETag } else { Evidence::ETagOrBytes };
@@ -191,7 +182,7 @@ impl Link {
 
     async fn delete(&self, key: &str, marker: Option<&ObjectRow>, cause: Cause) -> Result<Synced, Failure> {
         let Some(copy) = self.extra(key).await? else { return Ok(Synced::Unchanged) };
-        let (mut authority, mut marked_ms, mut is_from_there) = (self.authority(cause, &copy)?, None, false);
+        let (mut authority, mut marked_ms, mut is_from_there) = (cause.authority, None, false);
         if let Some(marker) = marker {
             is_from_there = self.is_from_there(marker).await?;
             if authority == Authority::Normal && self.may_be_uncovered(marker, cause)? {
@@ -204,15 +195,8 @@ impl Link {
         }
     }
 
-    /// Lifecycle rules catch up right after a restore, before the comparison has found the objects of the lost time.
-    fn authority(&self, cause: Cause, copy: &Head) -> Result<Authority, Failure> {
-        let may_be_lost = cause.is_indirect
-            && cause.suspicion == Suspicion::Unchecked
-            && self.lost_time()?.is_some_and(|lost| copy.modified_ms.is_none_or(|ms| lost.contains(&ms)));
-        Ok(if may_be_lost && cause.authority == Authority::Normal { Authority::Careful } else { cause.authority })
-    }
-
     /// Whether a version may be current only because of a permanent deletion, which has an authority of its own.
+    /// The ledger does not say whether a version was current when its tags were changed, so only a write rules that out.
     fn may_be_uncovered(&self, row: &ObjectRow, cause: Cause) -> Result<bool, Failure> {
         let Source { node, pair, .. } = &*self.source;
         Ok(cause.authority == Authority::Normal

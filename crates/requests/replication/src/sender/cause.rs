@@ -29,12 +29,8 @@ pub(super) fn of(change: &Change, basis: &Basis, has_same_name: bool) -> Option<
         ChangeKind::Delete | ChangeKind::Remove => Authority::Normal,
     };
     let sets_tags = change.kind == ChangeKind::Attributes;
-    let tagged = match change.version {
-        Some(VersionSelector::Id(version)) if sets_tags => Some(version),
-        _ => None,
-    };
     Some(Cause {
-        written: is_write.then_some(change.order).or(tagged),
+        written: is_write.then_some(change.order),
         is_new: change.kind == ChangeKind::Create,
         sets_tags,
         is_indirect: change.is_expiry || change.is_import || sets_tags,

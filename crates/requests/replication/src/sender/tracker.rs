@@ -14,7 +14,7 @@ use types::{OrderKey, Timestamp};
 use super::backlog::{BACKGROUND, Backlog, CHANGES, Work};
 use super::cause;
 use super::problems::Problems;
-use crate::sync::{Cause, Suspicion, Synced};
+use crate::sync::{Cause, Synced};
 use crate::walk::Page;
 
 /// Keys that wait in one lane before no more are read. The rest waits in the ledger or the bucket.
@@ -47,6 +47,8 @@ pub(super) struct Setting {
 
 pub(super) struct Tracker {
     setting: Setting,
+    /// Whether the copy had no object when this sender began its comparison.
+    was_empty: bool,
     /// The recorded progress when the sender began, with the counters since.
     progress: Progress,
     began: Timestamp,
@@ -75,6 +77,7 @@ impl Tracker {
         Self {
             began: now,
             setting,
+            was_empty: false,
             backlog: Backlog::new(setting.parallel),
             problems: Problems::of(&progress),
             doubts: HashMap::new(),
@@ -144,20 +147,18 @@ impl Tracker {
             self.backlog.add(&key, Work { page, ..Work::look(cause) });
         }
         self.next_page = next.map(|position| (number + 1, Arc::new(position)));
-        self.troubles[BACKGROUND] = None;
+        (self.troubles[BACKGROUND], self.was_empty) = (None, was_empty);
     }
 
     pub(super) fn start(&mut self) -> Option<(String, Cause)> {
-        let is_searching = self.progress.comparison.as_ref().is_some_and(|it| it.authority == Authority::Careful);
+        // Until a careful comparison has ended, any object of the copy may turn out to be held.
+        let is_searching =
+            self.progress.comparison.as_ref().is_some_and(|it| it.authority == Authority::Careful) && !self.was_empty;
         let (key, cause) = self.backlog.start()?;
-        if cause.is_indirect && self.problems.may_hold(&key) {
+        if cause.is_indirect && (is_searching || self.problems.may_hold(&key)) {
             cause.authority = Authority::Careful;
         }
-        if self.problems.holds(&key) {
-            cause.suspicion = Suspicion::Held;
-        } else if is_searching {
-            cause.suspicion = Suspicion::Unchecked;
-        }
+        cause.is_held = self.problems.holds(&key);
         cause.authority = self.problems.authority(&key).map_or(cause.authority, |it| it.max(cause.authority));
         Some((key, *cause))
     }

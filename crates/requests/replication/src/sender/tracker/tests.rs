@@ -156,3 +156,16 @@ fn an_expiry_does_not_release_a_held_key_but_a_client_does() {
         assert_eq!(authority(key, 2, Synced::Unchanged), when_held);
     }
 }
+
+#[test]
+fn an_expiry_spares_what_a_careful_comparison_has_not_reached() {
+    for (was_empty, expected) in [(false, Authority::Careful), (true, Authority::Normal)] {
+        let mut progress = Progress::default();
+        progress.compare(Authority::Careful, at(1));
+        progress.comparison.as_mut().unwrap().position = Some(Position::default());
+        let mut tracker = Tracker::new(progress, SETTING, false, at(1));
+        tracker.add_page(Page { keys: Vec::new(), next: Some(Position::default()) }, was_empty);
+        write(&mut tracker, "expired", 2, ChangeKind::DeleteMarker);
+        assert_eq!(tracker.start().unwrap().1.authority, expected);
+    }
+}
