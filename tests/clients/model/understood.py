@@ -66,7 +66,7 @@ HARMLESS = [
     ("MFA", "DeleteObject DeleteObjects PutBucketVersioning", "MFA delete cannot be enabled"),
     ("AnnotationDirective", "CopyObject", "no object has annotations"),
     ("OptionalObjectAttributes", LIST, "only archived objects have a restore status"),
-    ("Token", "PutObjectLockConfiguration", "enabling object lock needs no token"),
+    ("Token", "PutObjectLockConfiguration PutBucketReplication", "enabling object lock needs no token"),
     ("ConfirmRemoveSelfBucketAccess", "PutBucketPolicy", "no confirmation is required"),
     ("SkipDestinationValidation", "PutBucketNotificationConfiguration", "it only waives a check"),
     ("BucketNamespace", "CreateBucket", "`global` is the only namespace, and other values are refused"),
@@ -78,6 +78,7 @@ FUTURE = datetime(2200, 1, 1, tzinfo=UTC)
 TAGS = [{"Key": "a", "Value": "b"}]
 SIZES = {"ObjectSizeGreaterThan": 1, "ObjectSizeLessThan": 9}
 TARGET = "arn:aws:sqs:::hook"
+STORE = "arn:aws:s3:::store"
 
 
 def documents(owner, etag):
@@ -89,6 +90,9 @@ def documents(owner, etag):
     def notification(kind):
         selection = {"Events": ["s3:ObjectTagging:Delete"], "Filter": {"Key": {"FilterRules": [{"Name": "prefix", "Value": "none"}]}}}
         return {f"{kind}Configurations": [{"Id": "a", f"{kind}Arn": TARGET, **selection}]}
+
+    def replication(**rule):
+        return {"Role": "a", "Rules": [{"ID": "a", "Status": "Enabled", "Destination": {"Bucket": STORE}, **rule}]}
 
     def website(**redirect):
         rule = {"Condition": {"HttpErrorCodeReturnedEquals": "404", "KeyPrefixEquals": "a"}, "Redirect": redirect}
@@ -105,6 +109,14 @@ def documents(owner, etag):
     filters = {"Prefix": "none", "Tag": TAGS[0], "And": {"Prefix": "none", "Tags": TAGS, **SIZES}, **SIZES}
     kept = {"NoncurrentDays": 1, "NewerNoncurrentVersions": 2}
     old_rule = {"Id": "a", "Events": ["s3:ObjectTagging:Delete"]}
+    selections = {"Prefix": "none", "Tag": TAGS[0], "And": {"Prefix": "none", "Tags": TAGS}}
+    choices = {
+        "Priority": 1,
+        "Destination": {"Bucket": STORE, "StorageClass": "STANDARD"},
+        "ExistingObjectReplication": {"Status": "Enabled"},
+        "DeleteMarkerReplication": {"Status": "Disabled"},
+        "SourceSelectionCriteria": {"SseKmsEncryptedObjects": {"Status": "Enabled"}},
+    }
     return {
         "CompleteMultipartUpload": [{"Parts": [{"PartNumber": 1, "ETag": etag}]}],
         "CreateBucket": [{"LocationConstraint": "eu-west-1", "Tags": TAGS}],
@@ -119,6 +131,7 @@ def documents(owner, etag):
         "PutBucketNotification": [{f"{kind}Configuration": {kind: TARGET, **old_rule}} for kind in ("Topic", "Queue", "CloudFunction")],
         "PutBucketNotificationConfiguration": [notification(kind) for kind in ("Topic", "Queue", "LambdaFunction")],
         "PutBucketOwnershipControls": [{"Rules": [{"ObjectOwnership": "ObjectWriter"}]}],
+        "PutBucketReplication": [replication(Prefix="none")] + [replication(Filter={name: value}, **choices) for name, value in selections.items()],
         "PutBucketRequestPayment": [{"Payer": "BucketOwner"}],
         "PutBucketTagging": [{"TagSet": TAGS}],
         "PutBucketVersioning": [{"Status": "Enabled", "MFADelete": "Disabled"}],

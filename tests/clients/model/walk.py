@@ -181,8 +181,8 @@ def contains(found, wanted):
         return isinstance(found, dict) and all(contains(found.get(name), value) for name, value in wanted.items())
     if isinstance(wanted, list):
         return all(any(contains(item, value) for item in found or []) for value in wanted)
-    # A setting that is off may be left out.
-    return found == wanted or (found, wanted) == (None, "Disabled")
+    # A setting that is off may be left out, and so may the default storage class.
+    return found == wanted or (found is None and wanted in ("Disabled", "STANDARD"))
 
 
 def main():
@@ -191,6 +191,12 @@ def main():
         with program.node("data") as node, contextlib.closing(signing.Connection(node.account)) as connection:
             # No rule of the test matches an event, so nothing is sent there.
             program.run("target", "add", "hook", f"{node.account.url}/hook", "--endpoint", node.account.url)
+            # No rule selects an object either.
+            credentials = directory / "credentials"
+            credentials.touch(0o600)
+            credentials.write_text("[default]\naws_access_key_id = none\naws_secret_access_key = none\n")
+            store = ("store", f"{node.account.url}/copy", "--bucket", "putbucketreplication", "--store-credentials", credentials)
+            program.run("target", "add-store", *store, "--endpoint", node.account.url)
             walk = Walk(connection)
             for name in MODEL.operation_names:
                 walk.operation(name)
