@@ -18,7 +18,7 @@ from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parents[1]
 README, INDEX, INTERNALS = Path("README.md"), Path("docs/README.md"), Path("docs/internals/README.md")
-# Marks a stub, which only keeps a path working that an earlier release prints. The site leaves stubs out.
+# Marks a stub, which only keeps a path working that a release prints. The site leaves stubs out.
 MOVED = "This page has moved to"
 LINK = re.compile(r"\[(?P<text>[^\[\]]*)\]\((?P<path>[^):#\s]+)(?P<fragment>#[^)\s]*)?\)")
 # Images, and JSON such as the OpenAPI description, which tools recognize by its name.
