@@ -23,16 +23,23 @@ SCENARIOS = {
     "lost-cluster": losses.lost_cluster,
     "adoption": adoption.adoption,
 }
+# These run only when they are named, because they need more programs and much more time.
+YEARS = ("first-year", "first-year-short")
 
 
 def main(scenario: str, package: Path, image: Path, directory: Path, cgroup: Path) -> None:
     assert os.getpid() == 1, "start this with run.sh, which gives it namespaces of its own"
     os.umask(0o022)
-    network = Network(image, directory, cgroup)
+    if scenario in YEARS:
+        from year import plan, sites
+
+        network, run = sites.Sites(image, directory, cgroup), plan.SCENARIOS[scenario]
+    else:
+        network, run = Network(image, directory, cgroup), SCENARIOS[scenario]
     try:
         with store.serving(directory):
             deployment = Deployment(network, package)
-            SCENARIOS[scenario](deployment)
+            run(deployment)
     except Exception:
         network.print_journals()
         raise

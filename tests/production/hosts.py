@@ -12,7 +12,7 @@ from harness import processes
 from harness.polling import until
 from store import Relay
 
-ADDRESSES = {"node-1": "10.0.0.1", "node-2": "10.0.0.2", "node-3": "10.0.0.3", "s3": "10.0.0.5"}
+ADDRESSES = {"node-1": "10.0.0.1", "node-2": "10.0.0.2", "node-3": "10.0.0.3", "node-4": "10.0.0.4", "node-5": "10.0.0.6", "s3": "10.0.0.5"}
 NAMES = f"127.0.0.1 localhost\n{ADDRESSES['s3']} photos.s3.example.org\n" + "".join(f"{address} {host}.example.org {host}\n" for host, address in ADDRESSES.items())
 # The caller's own address on the bridge.
 CLIENT_ADDRESS = "10.0.0.100"
@@ -37,9 +37,12 @@ class Network:
 
     def install(self, name: str) -> "Host":
         """Boots a host with a fresh system and an empty disk."""
-        self.hosts[name] = host = Host(self, name)
+        self.hosts[name] = host = self.new_host(name)
         host.boot()
         return host
+
+    def new_host(self, name: str) -> "Host":
+        return Host(self, name)
 
     def print_journals(self) -> None:
         for host in self.hosts.values():
@@ -70,7 +73,7 @@ class Host:
     def is_running(self) -> bool:
         return self.process is not None and self.process.poll() is None
 
-    def boot(self) -> None:
+    def plug_in(self) -> None:
         name, address = self.name, ADDRESSES[self.name]
         ip(f"netns add {name}")
         # With a fixed MAC address, no host has to wait until its ARP entry for a replaced one expires.
@@ -78,6 +81,10 @@ class Host:
         ip(f"-netns {name} address add {address}/24 dev eth0")
         ip(f"-netns {name} link set eth0 up")
         ip(f"-netns {name} link set lo up")
+
+    def boot(self) -> None:
+        name = self.name
+        self.plug_in()
         self.relay = Relay(Path("/run/netns", name))
         self.cgroup = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=self.network.cgroup))
         self.cgroup.chmod(0o755)

@@ -3,9 +3,12 @@
 # input, and kills it. Each host has its own namespaces and root file system, and runs Debian's systemd, sshd and apt.
 #
 #   run.sh [SCENARIO...]   the scenarios of checks.py, each on fresh hosts; all without arguments
+#   run.sh first-year      takes a cluster of the previous release through a year of growth and failures; see year/plan.py
+#   run.sh first-year-short   the same with less data and a shorter outage
 #
 #   NODE_BINARY   the binary that `cargo xtask dist` packages; the default is that of `cargo build --release`
 #   PACKAGES      a directory that `cargo xtask dist --out` has filled, to test instead
+#   OLD_BINARY    the build of the previous release, for the first year
 #   TOOLS_DIR     keeps the hosts' image between runs; delete its directory `production` to get newer packages
 #
 # What differs from real hosts:
@@ -16,7 +19,7 @@
 #   - The hosts share this machine's kernel. `sysctl` writes to plain files, and a power cut keeps unflushed writes.
 #
 # Needs root on Debian with current apt lists, Linux 5.14 with cgroup2 mounted, the git history, dpkg-dev, iproute2, nftables,
-# curl, Python 3, minio and the AWS CLI.
+# curl, Python 3, minio and the AWS CLI. The first year also needs loop devices, e2fsprogs, boto3 and rclone.
 # It installs nothing on this machine, and the hosts have no route to any other.
 set -euo pipefail
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
