@@ -15,26 +15,28 @@ const FORMAT = {
 };
 
 /**
- * Adds a rule with the name of its target, in place of an earlier one of that name.
+ * Adds a rule with the name of its target, in place of an earlier one of that name. It keeps that rule's priority and position.
  * @param {string} bucket
  * @param {string} target
  * @param {{ prefix: string, deleteMarkers: boolean, kms: boolean }} options
  */
 export async function setRule(bucket, target, { prefix, deleteMarkers, kms }) {
   const { role, rules } = await read(bucket);
-  const kept = rules.filter((rule) => !(textAt(rule, "ID") === target && isFor(rule, target)));
+  const earlier = rules.find((rule) => textAt(rule, "ID") === target && isFor(rule, target));
+  const kept = rules.filter((rule) => rule !== earlier);
   const highest = Math.max(0, ...kept.map((rule) => Number(textAt(rule, "Priority"))));
   const status = (/** @type {boolean} */ isOn) => xml("Status", isOn ? "Enabled" : "Disabled");
   const added = xml("Rule", [
     xml("ID", target),
     status(true),
-    xml("Priority", String(highest + 1)),
+    xml("Priority", (earlier && textAt(earlier, "Priority")) || String(highest + 1)),
     xml("Filter", [xml("Prefix", prefix)]),
     xml("DeleteMarkerReplication", [status(deleteMarkers)]),
     xml("Destination", [xml("Bucket", ARN_PREFIX + target)]),
     kms ? xml("SourceSelectionCriteria", [xml("SseKmsEncryptedObjects", [status(true)])]) : "",
   ]);
-  await write(bucket, role, [...kept.map(serialize), added]);
+  const written = rules.map((rule) => (rule === earlier ? added : serialize(rule)));
+  await write(bucket, role, earlier ? written : [...written, added]);
 }
 
 /**

@@ -34,16 +34,21 @@ impl Rules {
         Ok(Self { path, role, rules: document.children.into_iter().filter(|child| child.name == "Rule").collect() })
     }
 
-    /// Adds a rule with the name of its target, in place of an earlier one of that name.
+    /// Adds a rule with the name of its target, in place of an earlier one of that name. It keeps that rule's priority and position,
+    /// so that a command which only changes the store's key leaves the rules as they are.
     pub(super) fn set(&mut self, name: &str, prefix: &str, delete_markers: bool, kms: bool) {
         let is_replaced = |rule: &Element| rule.value("ID") == Some(name) && target_of(rule) == name;
+        let priority_of = |rule: &Element| rule.value("Priority")?.parse::<i32>().ok();
+        let position = self.rules.iter().position(is_replaced).unwrap_or(self.rules.len());
+        let earlier = self.rules.get(position).and_then(priority_of);
         self.rules.retain(|rule| !is_replaced(rule));
-        let highest = self.rules.iter().filter_map(|rule| rule.value("Priority")?.parse::<i32>().ok()).max();
+        let highest = self.rules.iter().filter_map(priority_of).max();
+        let priority = earlier.unwrap_or(highest.unwrap_or(0).saturating_add(1));
         let status = |is_on| vec![leaf("Status", if is_on { "Enabled" } else { "Disabled" })];
         let mut children = vec![
             leaf("ID", name),
             leaf("Status", "Enabled"),
-            leaf("Priority", &highest.unwrap_or(0).saturating_add(1).to_string()),
+            leaf("Priority", &priority.to_string()),
             parent("Filter", vec![leaf("Prefix", prefix)]),
             parent("DeleteMarkerReplication", status(delete_markers)),
             parent("Destination", vec![leaf("Bucket", &format!("{ARN_PREFIX}{name}"))]),
@@ -51,7 +56,7 @@ impl Rules {
         children.extend(
             kms.then(|| parent("SourceSelectionCriteria", vec![parent("SseKmsEncryptedObjects", status(true))])),
         );
-        self.rules.push(parent("Rule", children));
+        self.rules.insert(position, parent("Rule", children));
     }
 
     /// Removes the rules for one target or for all, and returns the names of those targets.
@@ -95,4 +100,20 @@ fn serialize(Element { name, text, children }: &Element) -> String {
     };
     let inner: String = text.chars().map(escape).chain(children.iter().map(serialize)).collect();
     format!("<{name}>{inner}</{name}>")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_that_is_set_again_keeps_its_priority_and_position() {
+        let mut rules = Rules { path: String::new(), role: String::new(), rules: Vec::new() };
+        let texts = |rules: &Rules| rules.rules.iter().map(serialize).collect::<Vec<_>>();
+        rules.set("first", "", true, false);
+        rules.set("second", "keep/", false, false);
+        let before = texts(&rules);
+        rules.set("first", "", true, false);
+        assert_eq!(texts(&rules), before);
+    }
 }
