@@ -42,9 +42,9 @@ impl Problems {
         self.listed.get(key).is_some_and(|(problem, _)| problem.is_held)
     }
 
-    /// Whether a key is held, or could be among the unlisted ones that are.
+    /// Whether a key is held, or could be among the unlisted ones that are. A careful look that has failed may yet hold its key.
     pub(super) fn may_hold(&self, key: &str) -> bool {
-        self.listed.get(key).map_or(self.unlisted.is_some_and(|it| it.held > 0), |(problem, _)| problem.is_held)
+        self.authority(key).map_or(self.unlisted.is_some_and(|it| it.held > 0), |it| it == Authority::Careful)
     }
 
     pub(super) fn add(&mut self, mut problem: Problem, now: Timestamp, took_ns: u64) {

@@ -169,3 +169,15 @@ fn an_expiry_spares_what_a_careful_comparison_has_not_reached() {
         assert_eq!(tracker.start().unwrap().1.authority, expected);
     }
 }
+
+#[test]
+fn an_expiry_does_not_release_a_held_key_that_the_store_refuses() {
+    let mut tracker = new(false);
+    write(&mut tracker, "expired", 1, ChangeKind::Create);
+    started(&mut tracker).iter().for_each(|key| end(&mut tracker, key, Ok(Synced::Held("newer")), 1));
+    tracker.tick(at(10));
+    assert_eq!(started(&mut tracker), ["expired"]);
+    end(&mut tracker, "expired", Err("denied"), 10);
+    write(&mut tracker, "expired", 11, ChangeKind::DeleteMarker);
+    assert_eq!(tracker.start().unwrap().1.authority, Authority::Careful);
+}
