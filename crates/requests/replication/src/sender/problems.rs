@@ -42,6 +42,10 @@ impl Problems {
         self.listed.get(key).is_some_and(|(problem, _)| problem.is_held)
     }
 
+    pub(super) fn is_held_after(&self, key: &str, time: Timestamp) -> bool {
+        self.listed.get(key).is_some_and(|(problem, _)| problem.is_held && problem.since > time)
+    }
+
     /// Whether a key is held, or could be among the unlisted ones that are. A careful look that has failed may yet hold its key.
     pub(super) fn may_hold(&self, key: &str) -> bool {
         self.authority(key).map_or(self.unlisted.is_some_and(|it| it.held > 0), |it| it == Authority::Careful)

@@ -102,6 +102,9 @@ impl Tracker {
             let Some(mut cause) = cause::of(change, &self.progress.basis, self.setting.has_same_name) else { continue };
             // A former sender may have copied an earlier change already.
             cause.is_new &= change.order.timestamp > self.began;
+            // Such a write must not release a hold that followed it.
+            cause.is_indirect |=
+                cause.written.is_some() && self.problems.is_held_after(&change.key, change.order.timestamp);
             let lag = (change.order > previous).then_some((previous, change.order.timestamp));
             let is_exposed = change.kind != ChangeKind::Create;
             self.backlog.add(&change.key, Work { cause, from: Some(from), lag, page: None, is_exposed });

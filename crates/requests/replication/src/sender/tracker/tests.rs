@@ -181,3 +181,15 @@ fn an_expiry_does_not_release_a_held_key_that_the_store_refuses() {
     write(&mut tracker, "expired", 11, ChangeKind::DeleteMarker);
     assert_eq!(tracker.start().unwrap().1.authority, Authority::Careful);
 }
+
+#[test]
+fn a_write_that_is_read_again_does_not_release_a_later_hold() {
+    let (key, reason, authority) = ("k".to_owned(), String::new(), Authority::Careful);
+    let problems = vec![Problem { key, reason, is_held: true, authority, since: at(5) }];
+    let mut tracker = Tracker::new(Progress { problems, ..Progress::default() }, SETTING, false, at(9));
+    for (second, expected) in [(1, Authority::Careful), (10, Authority::Normal)] {
+        write(&mut tracker, "k", second, ChangeKind::Overwrite);
+        assert_eq!(tracker.start().unwrap().1.authority, expected);
+        end(&mut tracker, "k", Ok(Synced::Held("newer")), 10);
+    }
+}
