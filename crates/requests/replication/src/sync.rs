@@ -150,7 +150,13 @@ impl Link {
         let is_cheap =
             cause.written.is_some() && authority > Authority::Careful && !is_imported && row.len <= RESENT_LEN_MAX;
         let evidence = if is_cheap { Evidence::ETag } else { Evidence::ETagOrBytes };
-        let difference = if !compare::has_same_bytes(source, remote, (object, &copy), evidence).await? {
+        let obstacle = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms);
+        let has_same_bytes = match compare::has_same_bytes(source, remote, (object, &copy), evidence).await {
+            // An archived object cannot be downloaded, but it can be replaced.
+            Err(failure) if failure.kind == Kind::Refused && obstacle.is_none() => false,
+            compared => compared?,
+        };
+        let difference = if !has_same_bytes {
             Some(Difference::Content)
         } else if is_from_there {
             None
@@ -158,7 +164,6 @@ impl Link {
             compare::other_difference(remote, (object, &copy)).await?
         };
         let Some(difference) = difference else { return Ok(Synced::Unchanged) };
-        let obstacle = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms);
         match (difference, obstacle) {
             (Difference::Tags, obstacle)
                 if obstacle.is_none() || cause.sets_tags || cause.authority > Authority::Careful =>

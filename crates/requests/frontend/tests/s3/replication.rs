@@ -207,6 +207,23 @@ async fn an_object_with_sse_kms_leaves_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_that_cannot_be_downloaded_is_replaced() {
+    let ((server, client), (service, store, theirs)) = (Server::with_bucket().await, crate::kms::start(1).await);
+    add_store(&client, &store, json!({})).await.expect_status(200);
+    set_rules(&client, &[ALL]).await.expect_status(200);
+    let _sending = send(&server);
+    client.put("/bkt/disk").body(vec![1; 2 << 20]).send().await.expect_status(200);
+    drain(&client).await;
+    // With a disabled key, the store serves a HEAD and refuses a GET, as for an archived object.
+    crate::kms::with_key(theirs.put("/bkt/disk"), "red").body(vec![1; 2 << 20]).send().await.expect_status(200);
+    service.disable("red");
+    until(async || theirs.get("/bkt/disk").send().await.body.len() < 2 << 20).await;
+    client.put("/bkt/disk").body(vec![2; 2 << 20]).send().await.expect_status(200);
+    drain(&client).await;
+    assert_eq!(theirs.get("/bkt/disk").send().await.expect_status(200).body[0], 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_object_is_named_to_administrators_and_holds_up_no_other() {
     let ((server, client), (store, theirs)) = (Server::with_bucket().await, Server::with_bucket().await);
     let deny =
