@@ -224,6 +224,26 @@ async fn an_object_that_cannot_be_downloaded_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_object_that_is_copied_back_is_not_sent_again() {
+    let ((server, client), (store, theirs)) = (Server::with_bucket().await, Server::with_bucket().await);
+    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    theirs.put("/bkt?versioning").body(versioning).send().await.expect_status(200);
+    add_store(&client, &store, json!({})).await.expect_status(200);
+    set_rules(&client, &[ALL]).await.expect_status(200);
+    let _sending = send(&server);
+    for key in ["k", "saved"] {
+        put(&client, key, "x").await;
+    }
+    drain(&client).await;
+    client.delete("/bkt/k").send().await.expect_status(204);
+    drain(&client).await;
+    // A rollback makes the same entry in the ledger.
+    client.put("/bkt/k").header("x-amz-copy-source", "bkt/saved").send().await.expect_status(200);
+    drain(&client).await;
+    assert_eq!(theirs.get("/bkt?versions&prefix=k").send().await.elements("Key"), ["k"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_object_is_named_to_administrators_and_holds_up_no_other() {
     let ((server, client), (store, theirs)) = (Server::with_bucket().await, Server::with_bucket().await);
     let deny =

@@ -2,6 +2,7 @@
 
 use node::watch::{Change, ChangeKind};
 use types::command::VersionSelector;
+use types::fact::FactKind;
 use types::replication::{Authority, Basis};
 
 use crate::sync::Cause;
@@ -31,7 +32,8 @@ pub(super) fn of(change: &Change, basis: &Basis, has_same_name: bool) -> Option<
     let sets_tags = change.kind == ChangeKind::Attributes;
     Some(Cause {
         written: is_write.then_some(change.order),
-        is_new: change.kind == ChangeKind::Create,
+        // A rollback or the detaching of a fork creates keys whose objects the copy may have already.
+        is_new: change.kind == ChangeKind::Create && change.operation != FactKind::Copy,
         sets_tags,
         is_indirect: change.is_expiry || change.is_import || sets_tags,
         ..Cause::of(authority)
