@@ -202,14 +202,14 @@ impl Remote {
             let body = headers::tagging_document(tags);
             with_md5(self.request(Method::PUT, key), Md5::digest(&body).into()).body(body)
         };
-        self.call(request.query("tagging", "")).await.map(drop)
+        self.call(request.query("tagging", "")).await.and_then(|(headers, body)| expect_no_page(&headers, &body))
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Failure> {
         match self.call(self.request(Method::DELETE, key)).await {
             // Google Cloud Storage says so where S3 returns 204.
             Err(failure) if failure.is_absent() => Ok(()),
-            response => response.map(drop),
+            response => response.and_then(|(headers, body)| expect_no_page(&headers, &body)),
         }
     }
 
@@ -332,6 +332,14 @@ pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
+/// The status 200 alone may be that of a proxy's maintenance page. Google Cloud Storage gives empty bodies the same type.
+fn expect_no_page(headers: &HeaderMap, body: &[u8]) -> Result<(), Failure> {
+    if !body.is_empty() && text(headers, "content-type").starts_with("text/html") {
+        return Err(Failure::new(Kind::Unavailable, "the response to a write is not that of an S3 store"));
+    }
+    Ok(())
+}
+
 fn unix_ms(time: OffsetDateTime) -> Option<u64> {
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
 }
@@ -341,4 +349,16 @@ fn amazon_region(endpoint: &Endpoint) -> Option<&str> {
     let host = endpoint.host();
     let service = host.strip_suffix(".amazonaws.com").or_else(|| host.strip_suffix(".amazonaws.com.cn"))?;
     service.rsplit_once('.').map(|(_, region)| region).filter(|region| region.contains('-'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_web_page_confirms_no_deletion() {
+        let headers = HeaderMap::from_iter([(http::header::CONTENT_TYPE, HeaderValue::from_static("text/html"))]);
+        assert!(expect_no_page(&headers, b"<html>Back soon</html>").is_err());
+        assert!(expect_no_page(&headers, b"").is_ok());
+    }
 }
