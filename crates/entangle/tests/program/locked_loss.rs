@@ -15,6 +15,12 @@ fn put(path: &str, headers: &[(&'static str, &'static str)]) -> Request {
     })
 }
 
+/// A failed drill would keep a schedule from deleting old backups.
+fn assert_drill_passes(place: &Place, lost: &str) {
+    let drilled = place.run(&["drill", "--from", "late", "--key-file", "key"]);
+    assert!(drilled.code == 0 && drilled.out.contains("accepted loss") && drilled.out.contains(lost), "{drilled:?}");
+}
+
 #[tokio::test]
 async fn an_accepted_loss_restores_health_and_backups_until_a_copy_returns() {
     let place = Place::new();
@@ -45,6 +51,7 @@ async fn an_accepted_loss_restores_health_and_backups_until_a_copy_returns() {
     assert!(!status.out.contains("has found damaged"), "reads of an accepted loss are no new damage: {status:?}");
     let restored = place.run(&["restore", "--from", "late", "--key-file", "key", "--data", "new", "--without-bodies"]);
     assert!(restored.out.contains("locked/record"), "{restored:?}");
+    assert_drill_passes(&place, "locked/record");
 
     succeeds(&place, &node, "scrub --from early --key-file key");
     assert!(client.read_object("locked", "record", 1 << 20).await.unwrap() == body);
@@ -80,6 +87,7 @@ async fn the_loss_of_a_small_object_can_be_accepted_too() {
     succeeds(&place, &node, "backup --to late --key-file key --keep 1 --verify");
     let restored = place.run(&["restore", "--from", "late", "--key-file", "key", "--data", "new", "--without-bodies"]);
     assert!(restored.out.contains("locked/record"), "{restored:?}");
+    assert_drill_passes(&place, "locked/record");
 
     succeeds(&place, &node, "scrub --from early --key-file key");
     assert!(client.read_object("locked", "record", 1 << 20).await.unwrap() == body);
@@ -104,5 +112,6 @@ async fn the_loss_of_a_version_in_a_retained_snapshot_can_be_accepted() {
     blocking(|| run(&place, &node, "status --check").succeeded());
     std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
     succeeds(&place, &node, "backup --to late --key-file key --verify");
+    assert_drill_passes(&place, "books/lost");
     assert_eq!(client.read_object("books--year-end-s3alias", "intact", 10).await.unwrap(), "small");
 }

@@ -32,6 +32,8 @@ pub(super) struct GroupFindings {
     buckets: Option<BTreeMap<String, BucketCount>>,
     /// The SSE-KMS versions that were not opened.
     unreadable: Option<Vec<Unreadable>>,
+    /// The versions that the backup has left out, because an operator had accepted their loss.
+    accepted_losses: Vec<String>,
     problems: Vec<String>,
     #[serde(skip)]
     exit: Exit,
@@ -54,6 +56,8 @@ impl Findings {
             rows.extend(named.chain(more).map(|line| (String::new(), line)));
             let abandoned = group.unreadable.iter().flatten().filter(|found| found.is_abandoned).take(NAMED_MAX);
             rows.extend(abandoned.map(|found| ("abandoned".to_owned(), escaped(&kms_keys::describe(found)))));
+            let accepted = group.accepted_losses.iter().take(NAMED_MAX);
+            rows.extend(accepted.map(|version| ("accepted loss".to_owned(), escaped(version))));
         }
         if !self.is_whole {
             rows.push(("other groups".to_owned(), "not checked, because this is the backup of one group".to_owned()));
@@ -96,11 +100,14 @@ impl GroupFindings {
                     bytes: None,
                     buckets: None,
                     unreadable: None,
+                    accepted_losses: Vec::new(),
                     problems: vec![sentence],
                     exit,
                 };
             }
         };
+        // No backup can ever have these, so they would fail every drill.
+        let (accepted, missing): (Vec<_>, Vec<_>) = missing.into_iter().partition(|body| body.is_accepted);
         let lacking =
             incomplete.iter().map(|bucket| format!("objects of {bucket} that moved to this group are missing"));
         let unopened: Vec<_> = if has_key_service || unreadable.is_empty() {
@@ -117,6 +124,7 @@ impl GroupFindings {
             bytes: Some(buckets.values().map(|count| count.bytes).sum()),
             buckets: Some(buckets),
             unreadable: Some(unreadable),
+            accepted_losses: accepted.iter().map(ToString::to_string).collect(),
             exit: if problems.is_empty() { Exit::Done } else { Exit::Unverified },
             problems,
         }

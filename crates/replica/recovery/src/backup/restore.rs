@@ -187,7 +187,7 @@ impl Target {
     }
 
     /// The objects whose inline bodies were not written.
-    pub(crate) fn without_inline_body(&self) -> Result<Vec<Missing>, ReadError> {
+    pub(crate) fn without_inline_body(&self, is_accepted: bool) -> Result<Vec<Missing>, ReadError> {
         let mut missing = Vec::new();
         query::each_inline_body(&self.state, |owner, body| {
             if !matches!(self.state.get(Table::Bodies, &body.key), Ok(Some(_))) {
@@ -196,6 +196,7 @@ impl Target {
                     key: owner.key.clone(),
                     version: owner.version(),
                     len: body.len,
+                    is_accepted,
                 });
             }
             ControlFlow::Continue(())

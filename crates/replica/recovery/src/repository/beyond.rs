@@ -78,7 +78,13 @@ impl Beyond {
         for (place, row) in newer {
             if !has_version(rescued, &place.bucket, &place.key, &row)? {
                 self.versions += 1;
-                let named = Missing { bucket: place.bucket, key: place.key, version: row.version_text(), len: row.len };
+                let named = Missing {
+                    bucket: place.bucket,
+                    key: place.key,
+                    version: row.version_text(),
+                    len: row.len,
+                    is_accepted: false,
+                };
                 self.objects.extend((self.objects.len() < NAMED_MAX).then_some(named));
             }
         }

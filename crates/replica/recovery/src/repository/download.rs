@@ -4,13 +4,14 @@
 //! compared with their digests before they are reused, so no record of progress is needed.
 
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
 use bodies::chunk::WireChunk;
 use bodies::task::blocking;
+use catalog::query;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use node::error::StartError;
@@ -18,6 +19,7 @@ use node::export::snapshot::{Kind, Reference};
 use node::replica::Head;
 use store::vault::{ChunkName, Vault};
 use tokio::runtime::Handle;
+use types::object::PlacementId;
 use types::state::Table;
 
 use super::blobs::{Repository, path_of};
@@ -84,7 +86,7 @@ impl<'a> Download<'a> {
     ) -> Result<Vec<Missing>, RepositoryError> {
         let mut phase = Phase::new(report, "restoring", manifest.bytes, Unit::Bytes);
         let mut target = Target::open(&self.directory.folder)?;
-        let (mut finder, mut missing) = (BodyFinder::default(), Vec::new());
+        let (mut finder, mut missing, mut accepted) = (BodyFinder::default(), Vec::new(), BTreeSet::new());
         for index in Reference::parse_all(&manifest.indexes)? {
             let mut segments = Reference::parse_all(&runtime.block_on(self.segment(index))?)?;
             segments.retain(|blob| blob.kind != Kind::Chunk);
@@ -94,8 +96,10 @@ impl<'a> Download<'a> {
                     phase.add(blob.len.into());
                     match blob.kind {
                         Kind::Catalog => {
-                            let bodies = finder.find(&Rows::parse(bytes.clone())?)?;
-                            missing.extend(runtime.block_on(self.bodies(bodies, &mut phase))?);
+                            let rows = Rows::parse(bytes.clone())?;
+                            accepted.extend(query::accepted_losses(&rows)?);
+                            let bodies = finder.find(&rows)?;
+                            missing.extend(runtime.block_on(self.bodies(bodies, &accepted, &mut phase))?);
                             target.rows(Table::Catalog, bytes)?;
                         }
                         Kind::Bodies | Kind::ListedBodies => target.rows(Table::Bodies, bytes)?,
@@ -106,8 +110,8 @@ impl<'a> Download<'a> {
                 }
             }
         }
-        if manifest.losses.is_some() {
-            missing.extend(target.without_inline_body()?);
+        if let Some(unaccepted) = manifest.losses {
+            missing.extend(target.without_inline_body(unaccepted == 0)?);
         }
         let snapshot = &manifest.snapshot;
         let head = Head { cut: snapshot.cut, size: snapshot.size, root: snapshot.root };
@@ -131,23 +135,34 @@ impl<'a> Download<'a> {
         Ok(bytes)
     }
 
-    async fn bodies(&self, bodies: Vec<Body>, phase: &mut Phase<'_>) -> Result<Vec<Missing>, RepositoryError> {
-        let mut damaged = HashSet::new();
+    /// `accepted` has the chunks whose loss an operator had accepted.
+    async fn bodies(
+        &self,
+        bodies: Vec<Body>,
+        accepted: &BTreeSet<(PlacementId, u32)>,
+        phase: &mut Phase<'_>,
+    ) -> Result<Vec<Missing>, RepositoryError> {
+        // Whether a body lacks only accepted chunks, by its index.
+        let mut damaged = HashMap::<usize, bool>::new();
         {
             let chunks = bodies.iter().enumerate().flat_map(|(at, body)| body.chunks().map(move |chunk| (at, chunk)));
             let copies = stream::iter(chunks).map(|(at, (chunk, blob))| async move {
+                let is_accepted = accepted.contains(&(chunk.placement, chunk.index));
                 match self.chunk(chunk, blob).await {
-                    Err(RepositoryError::Damaged(_)) => Ok((blob.len, Some(at))),
+                    Err(RepositoryError::Damaged(_)) => Ok((blob.len, Some((at, is_accepted)))),
                     stored => stored.map(|()| (blob.len, None)),
                 }
             });
             let mut copies = copies.buffer_unordered(BLOBS_AT_ONCE);
             while let Some((len, body)) = copies.try_next().await? {
                 phase.add(len.into());
-                damaged.extend(body);
+                if let Some((at, is_accepted)) = body {
+                    *damaged.entry(at).or_insert(true) &= is_accepted;
+                }
             }
         }
-        Ok(bodies.into_iter().enumerate().filter(|(at, _)| damaged.contains(at)).map(|(_, body)| body.owner).collect())
+        let missing = |(at, body): (usize, Body)| Some(Missing { is_accepted: *damaged.get(&at)?, ..body.owner });
+        Ok(bodies.into_iter().enumerate().filter_map(missing).collect())
     }
 
     async fn chunk(&self, chunk: WireChunk, blob: Reference) -> Result<(), RepositoryError> {

@@ -32,6 +32,9 @@ pub struct Missing {
     pub version: String,
     /// Its length in bytes.
     pub len: u64,
+    /// In a restore: the backup has left the bytes out, because an operator had accepted their loss.
+    #[serde(skip)]
+    pub is_accepted: bool,
 }
 
 impl Missing {
@@ -43,7 +46,7 @@ impl Missing {
             }
             Owner::Segment(name) => (String::new(), name.to_owned(), body.order.to_hex()),
         };
-        Self { bucket, key, version, len: body.len }
+        Self { bucket, key, version, len: body.len, is_accepted: false }
     }
 }
 
@@ -187,8 +190,13 @@ mod tests {
 
     #[test]
     fn a_key_with_a_line_break_is_shown_on_one_line() {
-        let missing =
-            Missing { bucket: "b".to_owned(), key: "ä\nDone.".to_owned(), version: "null".to_owned(), len: 1 };
+        let missing = Missing {
+            bucket: "b".to_owned(),
+            key: "ä\nDone.".to_owned(),
+            version: "null".to_owned(),
+            len: 1,
+            is_accepted: false,
+        };
         assert_eq!(missing.to_string(), "b/ä\\nDone. (version null, 1 bytes)");
     }
 }
