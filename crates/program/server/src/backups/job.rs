@@ -100,8 +100,8 @@ impl Job {
             Some(error) => tracing::warn!(error = error.as_str(), "the scheduled {name} has failed"),
             None => tracing::info!(backup = verdict.backup.as_deref(), "the scheduled {name} has succeeded"),
         }
-        // A verification replaces the damaged files. One that has failed keeps its back-off.
-        let wants_verification = task == Task::Drill && verdict.found_damage && row.verification.failures == 0;
+        let next = (task == Task::Drill).then(|| self.node.backup_schedule().ok()).flatten();
+        let next = next.and_then(|now| after_drill(row, &now, &verdict));
         let ending = if verdict.is_interrupted || (verdict.error.is_some() && !self.requests.is_ready()) {
             ScheduleChange::Abandon(number)
         } else {
@@ -114,10 +114,10 @@ impl Job {
         };
         // The result may have taken hours, so it outlasts a lost quorum.
         loop {
-            match self.change(ending.clone()).await {
-                Err(OperateError::Write(error)) => self.node.job_write_failed(error),
-                Ok(()) if wants_verification => return self.change(ScheduleChange::Request(Task::Verification)).await,
-                ended => return ended,
+            match (self.change(ending.clone()).await, next) {
+                (Err(OperateError::Write(error)), _) => self.node.job_write_failed(error),
+                (Ok(()), Some(next)) => return self.change(ScheduleChange::Request(next)).await,
+                (ended, _) => return ended,
             }
             poll_pause(POLL_EVERY).await;
         }
@@ -268,6 +268,17 @@ fn kept(row: &ScheduleRow, task: Task) -> Option<(u32, u64)> {
     Some((count, half_intervals.saturating_mul(schedule.every_s).saturating_mul(500)))
 }
 
+/// The task that a drill asks for, by the rows at its beginning and at its end.
+fn after_drill(before: &ScheduleRow, now: &ScheduleRow, verdict: &Verdict) -> Option<Task> {
+    if verdict.error.is_some() {
+        // A verification replaces the damaged files. One that has failed keeps its back-off.
+        return (verdict.found_damage && now.verification.failures == 0).then_some(Task::Verification);
+    }
+    // The drill's lock has kept a backup from deleting old ones. With equal intervals, that would happen to every backup.
+    let has_overlapped = now.backup.last_success != before.backup.last_success;
+    (has_overlapped && now.schedule.as_ref().is_some_and(|schedule| schedule.keep.is_some())).then_some(Task::Backup)
+}
+
 fn clip(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(NOTE_LEN_MAX));
     text
@@ -275,7 +286,26 @@ fn clip(mut text: String) -> String {
 
 #[cfg(test)]
 mod tests {
+    use catalog::rows::RunRecord;
+
     use super::*;
+
+    #[test]
+    fn a_drill_that_has_kept_a_backup_from_deleting_asks_for_another() {
+        let schedule = Some(Schedule { every_s: 60, keep: Some(3), ..Schedule::default() });
+        let before = ScheduleRow { schedule, ..ScheduleRow::default() };
+        let (mut now, passed) = (before.clone(), Verdict::default());
+        assert_eq!(after_drill(&before, &now, &passed), None);
+        let result = RunResult::default();
+        now.backup.last_success =
+            Some(RunRecord { number: 1, task: Task::Backup, member: None, began_ms: 0, ended_ms: Some(1), result });
+        assert_eq!(after_drill(&before, &now, &passed), Some(Task::Backup));
+        assert_eq!(after_drill(&before, &now, &Verdict::failed("no space")), None);
+        let damaged = Verdict { found_damage: true, ..Verdict::failed("damage") };
+        assert_eq!(after_drill(&before, &now, &damaged), Some(Task::Verification));
+        now.schedule = Some(Schedule::default());
+        assert_eq!(after_drill(&before, &now, &passed), None);
+    }
 
     #[test]
     fn a_task_deletes_nothing_while_a_backup_may_be_damaged() {
