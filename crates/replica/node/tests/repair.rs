@@ -146,3 +146,25 @@ async fn the_next_member_on_duty_continues_the_queue() {
     .await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_just_started_is_not_taken_for_damaged() {
+    // For this long after its start, a member promises to keep nothing.
+    let grace = Duration::from_secs(6);
+    let mut group = shards::start(3, 3, StorageConfig { grace, ..large() }).await;
+    set_code(group.node(1), "photos", 2, 1).await;
+    group.stop_node(3).await;
+    put(group.node(1), "photos", "o0", &bytes(0, LEN)).await;
+    // From then on, repair may remove the full copies.
+    next_round(group.node(1)).await;
+    tokio::time::sleep(grace).await;
+    group.start_node(3);
+    within(TIMEOUT, async || {
+        let health = group.node(1).health().cluster;
+        let mut problems = health.groups.iter().flat_map(|group| &group.problems);
+        assert!(!problems.any(|text| text.contains("found damaged")), "{health:?}");
+        (1..=3).flat_map(|node| chunks(&group, node)).all(|path| is_shard(&path)).then_some(())
+    })
+    .await;
+    group.stop().await;
+}

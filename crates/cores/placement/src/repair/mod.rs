@@ -60,7 +60,8 @@ pub enum Step {
     Confirm(Condition),
     /// Have a member remove its full copy once these keepers have confirmed theirs. The outcome is [`Outcome::Done`].
     Release(ReplicaId, Vec<ReplicaId>),
-    /// Read all these pieces, whose holders must promise to keep them. The outcome is [`Outcome::Done`].
+    /// Read all these pieces, whose holders must promise to keep them. The outcome is [`Outcome::Done`] or
+    /// [`Outcome::Declined`].
     ReadBack(Pieces),
     /// Delete pieces that those of [`Step::ReadBack`] replace. The outcome is [`Outcome::Removed`].
     Delete(Pieces),
@@ -118,6 +119,8 @@ pub enum Outcome {
     Deleted,
     /// The pieces that were deleted.
     Removed(Pieces),
+    /// A holder is unreachable or fenced, and so promises nothing. That is no sign of damage.
+    Declined,
     /// Whether the step has succeeded.
     Done(bool),
 }
@@ -290,6 +293,7 @@ impl Repair {
             }
             (Step::ReadBack(_), Outcome::Done(true)) => self.phase = Phase::Delete,
             (Step::ReadBack(_), _) if is_on(Mutant::SkipsReadBack) => self.phase = Phase::Delete,
+            (Step::ReadBack(_), Outcome::Declined) => self.phase = Phase::Ended(Condition::Healthy),
             (Step::ReadBack(_), _) => (self.has_bad_source, self.phase) = (true, Phase::Ended(Condition::Healthy)),
             (Step::Delete(_), Outcome::Removed(pieces)) => {
                 pieces.iter().for_each(|piece| self.note_removed(piece));

@@ -15,8 +15,8 @@ use placement::queue::Urgency;
 use placement::removal::are_references_settled;
 use placement::repair::{Condition, Doubts, Facts, Goal, Observation, Outcome, Repair, Step, View};
 use store::external::{ExternalError, Shape};
-use types::ReplicaId;
 use types::versions::LOGIC_WITH_SITES;
+use types::{Epoch, ReplicaId};
 
 use super::inventory::{Context, Tracked, is_referenced};
 use super::lanes::{Lanes, Turn};
@@ -25,7 +25,7 @@ use super::{Findings, moved, peers, reports};
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::host::progress;
-use crate::net::requests::{Request, ShardRequest};
+use crate::net::requests::{AskError, Request, ShardRequest};
 
 /// Chunks in a batch. Their replaced pieces are deleted together.
 pub(super) const BATCH_CHUNKS: usize = 256;
@@ -194,7 +194,7 @@ impl<'a> Performer<'a> {
             }
             Step::ReadBack(kept) => {
                 let _permit = self.enter_reads(chunk, kept.iter()).await?;
-                Outcome::Done(Box::pin(self.read_back(chunk, kept)).await)
+                Box::pin(self.read_back(chunk, kept)).await
             }
             Step::Delete(_) | Step::Report => return None,
         })
@@ -223,14 +223,8 @@ impl<'a> Performer<'a> {
             Holder::Member(member) => member,
             Holder::Vault(at) => return self.read_in_vault(chunk, self.context.vault(at), piece).await,
         };
-        let is_copy = piece.shape == Shape::COPY;
-        let request = if is_copy {
-            Request::confirm(chunk, None)
-        } else {
-            ShardRequest::confirm(chunk, piece.shape.into(), None)
-        };
-        match peers::ask(self.group, member, &request).await {
-            Ok(true) if is_copy => {
+        match self.confirm(chunk, (member, piece.shape), None).await {
+            Ok(true) if piece.shape == Shape::COPY => {
                 Box::pin(self.repair_pair(chunk)).await;
                 Observation::Good
             }
@@ -294,24 +288,41 @@ impl<'a> Performer<'a> {
         Outcome::Searched { found, is_complete: searched.map_err(|error| self.problem(&error)).is_ok(), is_outdated }
     }
 
-    async fn read_back(&self, chunk: WireChunk, kept: &Pieces) -> bool {
+    async fn read_back(&self, chunk: WireChunk, kept: &Pieces) -> Outcome {
         let epoch = Some(self.context.membership.epoch);
         for (member, shape) in kept.on_members().collect::<Vec<_>>() {
-            let request = if shape == Shape::COPY {
-                Request::confirm(chunk, epoch)
-            } else {
-                ShardRequest::confirm(chunk, shape.into(), epoch)
+            let confirmed = match self.confirm(chunk, (member, shape), epoch).await {
+                Ok(true) => continue,
+                // A member also refuses a good piece during a change of members, and for minutes after its start.
+                Ok(false) => self.confirm(chunk, (member, shape), None).await,
+                Err(error) => Err(error),
             };
-            if !peers::ask(self.group, member, &request).await.unwrap_or(false) {
-                return false;
-            }
+            return match confirmed {
+                Ok(true) | Err(AskError::Unreachable) => Outcome::Declined,
+                Ok(false) | Err(_) => Outcome::Done(false),
+            };
         }
         for (vault, shape) in kept.in_vaults().collect::<Vec<_>>() {
             if self.context.vault(vault).get(chunk, shape, None).await.is_err() {
-                return false;
+                return Outcome::Done(false);
             }
         }
-        true
+        Outcome::Done(true)
+    }
+
+    /// Whether a member's piece is good. With an epoch: and whether the member promises to keep it.
+    async fn confirm(
+        &self,
+        chunk: WireChunk,
+        (member, shape): (ReplicaId, Shape),
+        epoch: Option<Epoch>,
+    ) -> Result<bool, AskError> {
+        let request = if shape == Shape::COPY {
+            Request::confirm(chunk, epoch)
+        } else {
+            ShardRequest::confirm(chunk, shape.into(), epoch)
+        };
+        peers::ask(self.group, member, &request).await
     }
 
     /// Performs the deletions at which the repairs of a batch have stopped.
