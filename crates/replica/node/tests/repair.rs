@@ -123,6 +123,24 @@ async fn a_missing_copy_is_rebuilt_before_a_recoding_that_began_earlier() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_queue_drops_what_a_scrub_has_repaired() {
+    // The queue needs over two minutes for each copy.
+    let group = storage::start(3, StorageConfig { rate: 1000, is_rate_fixed: true, ..large() }, OBJECTS).await;
+    let node = group.node(1);
+    rests(&group, &[1, 2, 3]).await;
+    chunks(&group, 1).iter().for_each(|path| fs::remove_file(path).unwrap());
+    storage::reports(node, |report| report.under_replicated >= OBJECTS / 4).await;
+
+    within(TIMEOUT, async || (storage::scrub(group.node(2)).await.findings.report.under_replicated == 0).then_some(()))
+        .await;
+    // The report is then no longer that of the scrub.
+    next_round(node).await;
+    next_round(node).await;
+    storage::reports(node, |report| report.under_replicated == 0 && report.remaining.is_none()).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_next_member_on_duty_continues_the_queue() {
     let storage = StorageConfig { rate: 4 * LEN as u64, is_rate_fixed: true, ..large() };
     let mut group = shards::start(4, 4, storage).await;

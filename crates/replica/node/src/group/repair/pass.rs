@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use catalog::query;
 use parking_lot::Mutex;
@@ -19,6 +20,19 @@ use super::{Findings, PassError, Purpose};
 use crate::group::handle::Group;
 use crate::host::{clock, progress};
 use crate::net::repair::Report;
+
+/// The prefixes in which a pass has written pieces. A write changes no token, so the records and the queue of background repair
+/// would still lack those pieces. The prefixes are doubted when the pass ends, even if it fails or is dropped.
+struct Written<'a> {
+    group: &'a Group,
+    prefixes: BTreeSet<u8>,
+}
+
+impl Drop for Written<'_> {
+    fn drop(&mut self) {
+        self.prefixes.iter().for_each(|prefix| self.group.blobs.health.doubts.raise(*prefix, Duration::ZERO));
+    }
+}
 
 pub(super) async fn run(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> Result<(), PassError> {
     let first = findings.lock().first_prefix;
@@ -52,12 +66,13 @@ pub(super) async fn run(group: &Group, purpose: &Purpose, findings: &Mutex<Findi
         scan: None,
     };
     findings.lock().accepted_before = group.state.read(|rows| query::accepted_losses(rows))?;
+    let mut written = Written { group, prefixes: BTreeSet::new() };
     while let Some(inventory) = Box::pin(inventories.next()).await? {
         let context = inventory.context.clone();
         frame.iter_mut().for_each(|frame| frame.rely_on([], |member| context.view.listed.contains(&member)));
         findings.lock().is_partial |= !context.view.is_complete;
         generation = context.vaults.row.generation;
-        Box::pin(finish(group, inventory, &lanes, findings, &mut total)).await?;
+        Box::pin(finish(group, inventory, &lanes, findings, &mut total, &mut written.prefixes)).await?;
     }
     findings.lock().report = Report {
         census: frame.map(|frame| frame.census(&total)),
@@ -94,6 +109,7 @@ async fn finish(
     lanes: &Lanes,
     findings: &Mutex<Findings>,
     total: &mut Tally,
+    written: &mut BTreeSet<u8>,
 ) -> Result<(), PassError> {
     let mut account = Account::new(&context, |body| bodies.contains_key(body));
     let mut bodies = bodies.into_values().map(|body| BodyRepair::new(body, &context));
@@ -109,6 +125,9 @@ async fn finish(
         performer.run(&mut batch, Until::End, at_once).await;
         account.forget_locations();
         let tally = account.add(&performer, &mut batch).await;
+        if tally.repaired > 0 {
+            written.extend(batch.iter().map(|one| one.body.placement.id.0[0]));
+        }
         // Outdated metadata refers to bodies that are rightly gone.
         if tally.count(Condition::Unavailable) > 0 {
             group.readiness.check_soon().await?;
