@@ -26,6 +26,10 @@ fn estimate(space: &GroupSpace, style: Style) -> String {
     let (seconds, member) = match (space.full_in_seconds, &space.first_full) {
         (None, _) => return "no estimate yet of when it will be full".to_owned(),
         (Some(_), None) => return "not full within a year at the growth of the last day".to_owned(),
+        (Some(0), Some(member)) if space.full_members.len() > 1 => {
+            let others = counted(space.full_members.len() as u64 - 1, "other member", "other members");
+            return style.bad(&format!("{} and {others} are full", escaped(member)));
+        }
         (Some(0), Some(member)) => return style.bad(&format!("{} is full", escaped(member))),
         (Some(seconds), Some(member)) => (seconds, escaped(member)),
     };
@@ -55,6 +59,8 @@ mod tests {
             (space.full_in_seconds, space.first_full) = (seconds, member.map(str::to_owned));
             assert!(estimate(&space, Style::default()).starts_with(expected), "{expected}");
         }
+        (space.full_in_seconds, space.full_members) = (Some(0), vec![1, 2, 3]);
+        assert_eq!(estimate(&space, Style::default()), "a and 2 other members are full");
         (space.name, space.rebuild_shortfall_bytes) = ("eu".to_owned(), Some(3 << 30));
         let text = crate::console::columns(Style::default(), &rows(&[space], true, Style::default()));
         assert!(text.contains("space of eu") && text.ends_with("repair would lack 3.0 GiB\n"), "{text}");

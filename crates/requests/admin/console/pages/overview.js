@@ -114,6 +114,7 @@ function describeSpace(space) {
   const { full_in_seconds: seconds, first_full: member, rebuild_shortfall_bytes: shortfall } = space;
   let estimate = member ? `${member} will be full in about ${duration(seconds ?? 0)}` : "Not full within a year";
   if (seconds === 0) estimate = `${member} has none left`;
+  if (space.full_members.length > 1) estimate = `${space.full_members.length} members have none left`;
   if (seconds == null) estimate = "No estimate yet of when it will be full";
   const repair = shortfall ? ` After the tolerated failures, repair would lack ${bytes(shortfall)}.` : "";
   const available = `${bytes(space.available_bytes)} of ${bytes(space.capacity_bytes)}`;
