@@ -56,6 +56,9 @@ def guide(deployment: Deployment) -> None:
     deployment.shell.run("entangle ledger verify --trust-file keys/policy")
     assert "plain" in deployment.on("node-1", "entangle doctor", fails=True)
 
+    # The disk must need no change to the unit, now or after the restart below.
+    deployment.on("node-2", "install -d -o entangle /mnt/disk1 && entangle disk add /mnt/disk1")
+
     announce("node-2 loses power")
     host = deployment.network.hosts["node-2"]
     host.cut_power()
@@ -64,6 +67,7 @@ def guide(deployment: Deployment) -> None:
     until("Prometheus notices the loss", lambda: expected <= alerts(deployment), pause_s=1)
     host.boot()
     deployment.wait_healthy()
+    assert [disk["state"] for disk in deployment.api("node-2", "disks")["disks"]] == ["online"]
 
     with photos.writing("upgrade") as written:
         upgrade(deployment)

@@ -1,6 +1,5 @@
 //! `entangle disk`, and the table of disks in `entangle status`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use api::disks::{Disk, DiskChange, DiskPath, DiskRemoval, DiskState, Disks};
@@ -52,20 +51,7 @@ pub(super) async fn run(command: &DiskCommand, console: Console, environment: &E
     if matches!(command, DiskCommand::Drain(args) if args.wait) {
         disks = await_drains(&remote, disks, console).await?;
     }
-    let mut report = report(&status, disks, console.style);
-    if matches!(command, DiskCommand::Add(_)) {
-        report.text += sandbox_note(&absolute(&disk.path));
-    }
-    Ok(report)
-}
-
-/// A mount that appears while the service runs is writable until its next start, so the node's test cannot find this fault.
-fn sandbox_note(path: &Path) -> &'static str {
-    if path.starts_with("/var/lib/entangle") {
-        return "";
-    }
-    "\nIf the node is the packaged service, its unit must list the disk in `ReadWritePaths=`, or the\n\
-     disk is read-only after the next restart; see docs/disks.md#add-a-disk.\n"
+    Ok(report(&status, disks, console.style))
 }
 
 fn report(status: &Status, disks: Parsed<Disks>, style: Style) -> Report {
@@ -153,16 +139,4 @@ pub(super) fn describe(disks: &[Disk], style: Style) -> String {
         rows.push([path, format!("{}{drain}", disk.state), stored, free, total, count(disk.errors)]);
     }
     format!("\n{}{notes}", table(style, Align::Right, ["disk", "state", "stored", "free", "size", "errors"], rows))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_disk_outside_the_state_directory_gets_a_note() {
-        assert!(sandbox_note(Path::new("/mnt/disk1")).contains("ReadWritePaths="));
-        assert!(sandbox_note(Path::new("/var/lib/entangle-disk")).contains("ReadWritePaths="));
-        assert_eq!(sandbox_note(Path::new("/var/lib/entangle/disk1")), "");
-    }
 }

@@ -1,4 +1,5 @@
-//! The packaged service can write only to its state directory. This decides what it needs for the node's other directories.
+//! Lists the node's directories in the service's unit. A unit with `ProtectSystem=strict` needs that for all but its state
+//! directory. With the packaged `full`, the list still records which directories the service has been given.
 
 use std::path::{Path, PathBuf};
 
@@ -13,8 +14,8 @@ const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 /// The unit's limits on the file system.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(super) struct Sandbox {
-    /// `ProtectSystem=strict`
-    pub(super) is_read_only: bool,
+    /// `ProtectSystem=`
+    pub(super) protects_system: bool,
     /// `ProtectHome=`
     pub(super) protects_homes: bool,
     /// `PrivateTmp=`
@@ -24,7 +25,7 @@ pub(super) struct Sandbox {
 }
 
 impl Sandbox {
-    /// The directories that the service cannot write to yet. Refuses one that no drop-in of ours can open.
+    /// The directories that the unit does not list yet. Refuses one that no drop-in of ours can open.
     pub(super) fn closed<'a>(
         &self,
         state: Option<&Path>,
@@ -43,7 +44,7 @@ impl Sandbox {
             }
             let is_open =
                 self.writable.iter().map(PathBuf::as_path).chain(state).any(|open| directory.starts_with(open));
-            if self.is_read_only && !is_open {
+            if self.protects_system && !is_open {
                 closed.push(directory.as_path());
             }
         }
@@ -76,7 +77,12 @@ mod tests {
     use super::*;
 
     fn packaged() -> Sandbox {
-        Sandbox { is_read_only: true, protects_homes: true, has_private_tmp: true, writable: vec!["/mnt/old".into()] }
+        Sandbox {
+            protects_system: true,
+            protects_homes: true,
+            has_private_tmp: true,
+            writable: vec!["/mnt/old".into()],
+        }
     }
 
     #[test]

@@ -218,7 +218,7 @@ impl Service {
                 .map(|name| Path::new("/var/lib").join(name)),
             variables,
             sandbox: Sandbox {
-                is_read_only: one("ProtectSystem") == Some("strict"),
+                protects_system: one("ProtectSystem").is_some_and(|value| value != "no"),
                 protects_homes: one("ProtectHome").is_some_and(|value| value != "no"),
                 has_private_tmp: one("PrivateTmp").is_some_and(|value| value != "no"),
                 writable: all("ReadWritePaths")
@@ -317,7 +317,7 @@ mod tests {
             "ExecStart={{ path=entangle ; argv[]=entangle serve --config /etc/e.toml ; ignore_errors=no ; pid=0 }}\n\
              Environment=\"A=one two\" B=replaced\nEnvironmentFiles={} (ignore_errors=yes)\n\
              EnvironmentFiles=/nowhere (ignore_errors=yes)\nStateDirectory=e\nUser=e\nGroup=\nLoadState=loaded\n\
-             ProtectSystem=strict\nProtectHome=yes\nPrivateTmp=no\nReadWritePaths=-/mnt/a \"-/mnt/b c\"\n",
+             ProtectSystem=full\nProtectHome=yes\nPrivateTmp=no\nReadWritePaths=-/mnt/a \"-/mnt/b c\"\n",
             file.path().display()
         );
         let variables = [("A", "one two"), ("B", "from the file"), ("C", "a=b")];
@@ -327,7 +327,7 @@ mod tests {
             directory: Some("/var/lib/e".into()),
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             sandbox: Sandbox {
-                is_read_only: true,
+                protects_system: true,
                 protects_homes: true,
                 has_private_tmp: false,
                 writable: vec!["/mnt/a".into(), "/mnt/b c".into()],

@@ -121,11 +121,7 @@ async function addDisk() {
   const menu = select({ name: "member" }, options, String(now.replica));
   const fields = [
     labelled("Member", menu),
-    field(
-      "Path",
-      { name: "path", required: true, placeholder: "/mnt/disk1" },
-      "An empty directory on that member. The packaged service must list it in ReadWritePaths=, or the disk is read-only after the next restart.",
-    ),
+    field("Path", { name: "path", required: true, placeholder: "/mnt/disk1" }, "An empty directory on that member."),
   ];
   ask({ title: "Add a disk", action: "Test and add" }, fields, async (value) => {
     const member = members[menu.selectedIndex];
