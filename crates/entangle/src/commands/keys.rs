@@ -19,7 +19,7 @@ use crate::cli::{
 };
 use crate::console::{Align, Console, Report, columns, counted, escaped, table};
 use crate::exit::{Exit, Failure};
-use crate::remote::Remote;
+use crate::remote::{Remote, is_unknown_route};
 use crate::settings::Environment;
 use crate::when;
 
@@ -315,6 +315,10 @@ pub(super) async fn run_rotate_cluster(
     }
     let backup = LastBackup::read(&remote).await;
     let has_private_ca = Box::pin(super::ca::is_in_use(&remote)).await;
+    let may_have_schedule = match remote.client.api().backup_schedule().await {
+        Ok(backups) => backups.schedule.is_some(),
+        Err(error) => !is_unknown_route(&error),
+    };
     let rotation = remote.request(|api| api.rotate_cluster_keys()).await?;
     let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
     let mut report = format!(
@@ -326,6 +330,11 @@ pub(super) async fn run_rotate_cluster(
     if has_private_ca {
         report += "The private CA for HTTPS is unchanged, and former members know its key. To replace it, see \
                    docs/https.md#replace-the-ca.\n";
+    }
+    if may_have_schedule {
+        report += "Former members can read the scheduled backups, and the next backup holds the new keys. To lock them out, \
+                   revoke the\nrepository's credentials now, and start a new repository; see \
+                   docs/runbooks/keys.md#replace-all-secrets.\n";
     }
     let mut exposed: Vec<String> = rotation.exposed_access_keys.iter().map(|id| escaped(id)).collect();
     let mut rotated = Vec::new();

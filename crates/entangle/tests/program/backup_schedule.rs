@@ -111,7 +111,8 @@ async fn a_bucket_gets_backups_and_drills_and_only_an_administrator_sees_its_sec
     }
 
     // The sealed secrets outlive a rotation, and the key opens the repository without the cluster.
-    succeeds(&place, &node, "cluster rotate-keys");
+    let rotated = succeeds(&place, &node, "cluster rotate-keys");
+    assert!(rotated.out.contains("the next backup holds the new keys"), "{rotated:?}");
     let newest = succeeds(&place, &node, "--json backup schedule run --wait").json()["run"]["backup"].take();
     fs::write(place.path("generated"), &secrets.key).unwrap();
     let list = format!(
