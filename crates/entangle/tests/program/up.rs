@@ -101,6 +101,11 @@ fn three_hosts_form_a_cluster_and_a_wiped_first_host_only_returns_to_it() {
 
     let first = hosts.up(&["--name", "node-1", "--new"]);
     assert!(!first.document.to_string().contains("entangle_join_"), "the output of a node is a log");
+    let (key, moved) = (hosts.place.path("key.pem"), hosts.place.path("moved.pem"));
+    fs::rename(&key, &moved).unwrap();
+    let without_key = hosts.report("node-1");
+    assert!(without_key["ok"] == false && without_key["problems"].to_string().contains("key.pem"), "{without_key}");
+    fs::rename(&moved, &key).unwrap();
     let tokens = [1, 2].map(|host| hosts.token("node-1", host));
     let others = tokens.each_ref().map(|token| hosts.up(&[token]));
     assert_eq!(others[1].document["differences"], json!([]));

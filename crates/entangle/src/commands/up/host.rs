@@ -117,7 +117,7 @@ impl Host {
         })
     }
 
-    /// Finds a wrong path before the node is in the cluster.
+    /// Finds a wrong path before the node starts with it.
     pub(super) fn expect_certificates(&self) -> Result<(), Failure> {
         let unusable = |path: &Path, error: std::io::Error| {
             Failure::usage(format!(

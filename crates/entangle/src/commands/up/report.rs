@@ -72,7 +72,10 @@ pub(super) async fn when_ready(
             Ok((members, key)) => {
                 let options = options(host, &s3_url(host), Some(key))?;
                 let remote = Remote::with_options(options, "this host".to_owned())?;
-                let backups = Box::pin(backups::apply(host, &remote, waiting.backups, console)).await;
+                let mut backups = Box::pin(backups::apply(host, &remote, waiting.backups, console)).await;
+                // A running node keeps the certificate that it has loaded, so only its next start would fail.
+                let unusable = host.expect_certificates().err();
+                backups.problems.extend(unusable.map(|failure| format!("This member could not restart: {failure}")));
                 return Box::pin(describe(host, (&members, &backups), waiting, console)).await;
             }
             Err(Delay::NotReady(reason)) => reason,
