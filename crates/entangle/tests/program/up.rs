@@ -293,13 +293,13 @@ fn the_service_is_started_after_the_enrolment_and_its_failure_is_reported() {
     let script = format!(
         "#!/bin/sh\necho \"${{0##*/}} $*\" >> {root}/calls\ncase $1 in\n\
          show) echo 'LoadState=loaded\nUser=store\nProtectSystem=strict\nEnvironmentFiles={root}/environment (ignore_errors=yes)\n\
-         ExecStart={{ path=entangle ; argv[]=entangle serve --config {config} ; pid=0 }}' ;;\n\
-         is-active) test ! -e {root}/failed ;;\n\
+         SupplementaryGroups=tss ssl-cert\nExecStart={{ path=entangle ; argv[]=entangle serve --config {config} ; pid=0 }}' ;;\n\
+         is-active) test ! -e {root}/failed ;;\n-G) echo 7 8 ;;\n\
          -d) shift 7; /bin/mkdir -p \"$1\" ;;\n-D) /bin/cp \"$4\" {root}/drop-in ;;\n\
          --reuid) shift 5; exec \"$@\" ;;\nesac\n"
     );
     fs::write(hosts.place.path("script"), script).unwrap();
-    for program in ["bin/systemctl", "bin/setpriv", "bin/install"] {
+    for program in ["bin/systemctl", "bin/setpriv", "bin/install", "bin/id"] {
         // A file that this process has written may still be open in a child of another test, and could then not be run.
         let mut install = Command::new("install");
         assert!(
@@ -315,6 +315,7 @@ fn the_service_is_started_after_the_enrolment_and_its_failure_is_reported() {
 
     assert_eq!(hosts.run(&["up", "--name", "node-1"]).code, 2);
     assert!(calls().contains("setpriv --reuid store --regid store") && !calls().contains("enable"), "{}", calls());
+    assert!(calls().contains("--groups=7,8,tss,ssl-cert"), "{}", calls());
     let is_root = rustix::process::geteuid().is_root();
     assert_eq!(calls().contains("install -d -m 700 -o store -g store /proc/"), is_root, "{}", calls());
     assert!(calls().contains("systemctl daemon-reload"), "{}", calls());

@@ -21,7 +21,7 @@ use crate::settings::Environment;
 
 const UNIT: &str = "entangle.service";
 const PROPERTIES: &str = "--property=LoadState,ExecStart,User,Group,StateDirectory,Environment,EnvironmentFiles,\
-                          ProtectSystem,ProtectHome,PrivateTmp,ReadWritePaths";
+                          SupplementaryGroups,ProtectSystem,ProtectHome,PrivateTmp,ReadWritePaths";
 /// Exists while systemd manages this machine.
 const SYSTEMD_RUNS: &str = "/run/systemd/system";
 /// Shorter than the pause before systemd restarts a failed node.
@@ -34,6 +34,8 @@ pub(in crate::commands) struct Service {
     config: PathBuf,
     /// The user and the group; `None` for root.
     owner: Option<(String, String)>,
+    /// The groups that the unit adds to the user's own, such as that of a TPM or of a certificate's key.
+    groups: Vec<String>,
     /// The directory that systemd gives to that user.
     directory: Option<PathBuf>,
     variables: BTreeMap<String, String>,
@@ -145,7 +147,7 @@ impl Service {
         let mut command = match &self.owner {
             Some((user, group)) => {
                 let mut command = Command::new("setpriv");
-                command.args(["--reuid", user, "--regid", group, "--init-groups"]).arg(program);
+                command.args(["--reuid", user, "--regid", group]).arg(self.groups_flag(user)?).arg(program);
                 command
             }
             None => Command::new(program),
@@ -159,6 +161,16 @@ impl Service {
         }
         command.envs(&self.variables);
         Ok(command)
+    }
+
+    /// The flag with which `setpriv` gives a process the groups that the node has.
+    fn groups_flag(&self, user: &str) -> Result<String, Failure> {
+        if self.groups.is_empty() {
+            return Ok("--init-groups".to_owned());
+        }
+        let own = run(Command::new("id").args(["-G", user])).map_err(needs_root)?;
+        let all: Vec<&str> = own.split_whitespace().chain(self.groups.iter().map(String::as_str)).collect();
+        Ok(format!("--groups={}", all.join(",")))
     }
 
     /// This program, for one step.
@@ -213,6 +225,7 @@ impl Service {
         Ok(Some(Self {
             config: config.into(),
             owner: one("User").map(|user| (user.to_owned(), one("Group").unwrap_or(user).to_owned())),
+            groups: all("SupplementaryGroups").flat_map(str::split_whitespace).map(str::to_owned).collect(),
             directory: one("StateDirectory")
                 .and_then(|names| names.split(' ').next())
                 .map(|name| Path::new("/var/lib").join(name)),
@@ -317,13 +330,14 @@ mod tests {
             "ExecStart={{ path=entangle ; argv[]=entangle serve --config /etc/e.toml ; ignore_errors=no ; pid=0 }}\n\
              Environment=\"A=one two\" B=replaced\nEnvironmentFiles={} (ignore_errors=yes)\n\
              EnvironmentFiles=/nowhere (ignore_errors=yes)\nStateDirectory=e\nUser=e\nGroup=\nLoadState=loaded\n\
-             ProtectSystem=full\nProtectHome=yes\nPrivateTmp=no\nReadWritePaths=-/mnt/a \"-/mnt/b c\"\n",
+             SupplementaryGroups=\nProtectSystem=full\nProtectHome=yes\nPrivateTmp=no\nReadWritePaths=-/mnt/a \"-/mnt/b c\"\n",
             file.path().display()
         );
         let variables = [("A", "one two"), ("B", "from the file"), ("C", "a=b")];
         let expected = Service {
             config: "/etc/e.toml".into(),
             owner: Some(("e".to_owned(), "e".to_owned())),
+            groups: Vec::new(),
             directory: Some("/var/lib/e".into()),
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             sandbox: Sandbox {
