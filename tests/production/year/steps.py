@@ -21,6 +21,7 @@ from .team import ARCHIVE, DISKS, PHOTOS, REGIONS, Team
 # What a member stores for an object besides its body: its rows, and its entry in the ledger.
 ROW_BYTES = 600
 FILLER_BYTES = 8 << 20
+DROP_INS = "/etc/systemd/system/entangle.service.d"
 
 
 class Change(NamedTuple):
@@ -53,7 +54,9 @@ def set_up(team: Team) -> None:
         team.run(commands)
     for name in team.members:
         team.mount_disks(name, *DISKS)
-        permit_disks(team, name, *DISKS)
+        # The unit of that release lets the node write only to the directories that it lists.
+        deployment.on(name, f"chown entangle: {' '.join(DISKS)} && mkdir {DROP_INS}")
+        deployment.on(name, f"printf '[Service]\\nReadWritePaths=%s\\n' '-{' -'.join(DISKS)}' > {DROP_INS}/disks.conf && systemctl daemon-reload")
     team.run(page.section("Form the cluster"))
     output = team.run(page.section("Add the load balancer").replace("s3://photos", f"s3://{PHOTOS} --allow write:s3://{ARCHIVE} --allow write:s3://{clients.BUCKET}"))
     deployment.application_keys = "photo-app", re.findall(r"secret key +(\S+)", output)[0]
@@ -81,12 +84,6 @@ def package_old_release(team: Team) -> None:
     call("sed", "-i", f"s/^Version:.*/Version: {RELEASE}/", root / "DEBIAN/control")
     call("dpkg-deb", "-Znone", "--build", root, files / "entangle.deb")
     shutil.rmtree(root)
-
-
-def permit_disks(team: Team, name: str, *paths: str) -> None:
-    commands = Page("disks.md").section("Add a disk", "console").partition("\nentangle serve")[0]
-    commands = commands.replace("-/mnt/disk1 -/mnt/disk2", " ".join(f"-{path}" for path in paths)).replace(": /mnt/disk1 /mnt/disk2", f": {' '.join(paths)}")
-    team.deployment.on(name, commands)
 
 
 def write(team: Team, prefix: str, share: float) -> int:
@@ -130,7 +127,9 @@ def adopt_cluster_file(team: Team) -> Change:
 
 def start_copies(team: Team) -> Change:
     key, secret = store.ACCOUNT.keys
-    (team.deployment.files / "offsite.credentials").write_text(f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n")
+    credentials = team.deployment.files / "offsite.credentials"
+    credentials.write_text(f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n")
+    credentials.chmod(0o600)
     for bucket in (PHOTOS, clients.BUCKET):
         store.request("PUT", f"/{bucket}-copy")
         team.run(f"entangle replication add s3://{bucket} {store.ACCOUNT.url}/{bucket}-copy --deletions --store-credentials offsite.credentials")
@@ -210,7 +209,7 @@ def disk_is_added(team: Team) -> Change:
     name, path = "node-1", "/mnt/disk3"
     held = team.site(name).used_by_disks()
     team.mount_disks(name, path)
-    permit_disks(team, name, path)
+    team.deployment.on(name, f"chown entangle: {path}")
     team.run(f"entangle disk add {path} --node {name}")
 
     def stored() -> int:
