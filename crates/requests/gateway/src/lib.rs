@@ -1,5 +1,5 @@
 //! The stateless gateway that `entangle gateway` runs: it accepts S3 clients, and forwards their requests to members: small ones in
-//! batches, others on streams of their own. It holds no access keys and makes no access decisions. `docs/proxies.md#gateways` is the manual.
+//! batches, others on streams of their own. It holds no access keys and makes no access decisions. `docs/https.md#gateways` is the manual.
 //!
 //! | part | module |
 //! | --- | --- |

@@ -15,7 +15,7 @@ const DRILL_AGE_S_MAX: u64 = 30 * DAY_S;
 
 const BACKUPS: &str = "docs/backup.md#schedule-backups";
 const DRILLS: &str = "docs/backup.md#run-a-drill";
-const KIT: &str = "docs/recovery-kit.md";
+const KIT: &str = "docs/backup.md#the-recovery-kit";
 const BACK_UP: &str = "entangle backup --to URL --key-file FILE --verify";
 const SCHEDULE: &str = "entangle backup schedule set --to URL --every 1d --keep 30";
 const SHOW: &str = "entangle backup schedule show";

@@ -153,7 +153,7 @@ fn endpoint_certificate(facts: &Facts, found: &mut Findings) {
         None if endpoint.is_loopback() => {}
         None => {
             let message = "The endpoint does not use HTTPS, so others on the network can read objects and new secrets.";
-            found.add(Warning, label, message, "entangle login https://HOST", "docs/proxies.md");
+            found.add(Warning, label, message, "entangle login https://HOST", "docs/https.md#proxies");
         }
         Some(Err(reason)) => found.unchecked(label, reason, inspect),
         Some(Ok(expires_s)) => {

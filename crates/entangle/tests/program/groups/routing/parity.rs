@@ -1,5 +1,5 @@
 //! One sequence of requests gives the same responses for a bucket in the root, in another group and in both, at a node of either group.
-//! The sequence is in `parity.txt`. It leaves out what `docs/moves.md#sharded-buckets` lists as different.
+//! The sequence is in `parity.txt`. It leaves out what `docs/groups.md#sharded-buckets` lists as different.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
