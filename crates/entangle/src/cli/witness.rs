@@ -9,8 +9,8 @@ use super::{PolicyArgs, RemoteArgs};
 /// `entangle witness`
 #[derive(Args, Debug)]
 pub(crate) struct WitnessArgs {
-    /// Directory for the witness's keys, its signed checkpoints and the clusters' policies (in `logs`). Never run a
-    /// copy of it
+    /// Directory for the witness's keys, its signed checkpoints and the clusters' trust files (in `logs`). Never run
+    /// a copy of it
     #[arg(long, value_name = "DIR", default_value = "entangle-witness")]
     pub(crate) dir: PathBuf,
     /// HTTP listen address

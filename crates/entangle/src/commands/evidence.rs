@@ -137,7 +137,7 @@ fn hands_over(bytes: &[u8], policy: &Policy) -> Shown {
     let followed = Handover::from_bytes(bytes).and_then(|handover| handover.follow(policy));
     let (epoch, next) = followed.map_err(|error| error.to_string())?;
     let json = json!({ "verified": true, "level": "handover", "epoch": epoch.0, "next_policy": next.to_string() });
-    Ok((format!("The members have handed over to those of epoch {epoch}, whose policy is:\n{next}"), json))
+    Ok((format!("The members have handed over to those of epoch {epoch}, whose trust file is:\n{next}"), json))
 }
 
 fn convicts(bytes: &[u8], policy: &Policy) -> Shown {

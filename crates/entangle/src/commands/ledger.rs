@@ -301,7 +301,7 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
     if !trusted {
         text.push('\n');
         text.push_str(&style.dim(
-            "Checked with the node's own policy: the ledger is intact, but only the node attests whose it is (use \
+            "Checked with the node's own trust file: the ledger is intact, but only the node attests whose it is (use \
              --trust-file).",
         ));
     }

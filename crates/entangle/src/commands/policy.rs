@@ -34,15 +34,16 @@ pub(super) async fn run(args: &LedgerPolicyArgs, environment: &Environment) -> a
     };
     write_file(path, text.as_bytes())?;
     let path = path.display().to_string();
-    let sentence = format!("The policy of {} is in {path}; {basis}.", name_of(&remote, &policy));
+    let sentence = format!("The trust file of {} is in {path}; {basis}.", name_of(&remote, &policy));
     Ok(Report::done(json!({ "file": path, "policy": text }), sentence))
 }
 
 /// The policy that a group claims to have.
 pub(super) async fn fetch(remote: &Remote) -> Result<Policy, Failure> {
     let bytes = remote.client.policy().await.map_err(|error| remote.failure(&error))?;
-    Policy::from_bytes(&bytes)
-        .map_err(|error| Failure::failed(format!("{} returned an invalid policy: {error}", remote.client.endpoint())))
+    Policy::from_bytes(&bytes).map_err(|error| {
+        Failure::failed(format!("{} returned an invalid trust file: {error}", remote.client.endpoint()))
+    })
 }
 
 /// The current policy of a group, from the root's current one: the root's ledger names the group's first member, and the group's
@@ -53,7 +54,8 @@ pub(super) async fn derive(remote: &Remote, root: &Policy, claimed: &Policy) -> 
 
 /// The policy of a group when it was founded, or last restored.
 async fn founded(remote: &Remote, root: &Policy, claimed: &Policy) -> Result<Policy, Failure> {
-    let group = origin::group_of_policy(claimed).ok_or_else(|| Failure::failed("the node's policy names no group"))?;
+    let group =
+        origin::group_of_policy(claimed).ok_or_else(|| Failure::failed("the node's trust file names no group"))?;
     let at_root = remote.for_group(GroupId::ROOT.0)?;
     let request = Request::new(http::Method::GET, format!("/_entangle/v1/founding/{group}"));
     let response = async { at_root.client.send_ok(request).await?.bytes(FOUNDING_LEN_MAX).await };
@@ -95,7 +97,7 @@ async fn write_all(
         }
     }
     let (all, directory) = (counted(groups.len() as u64, "group", "groups"), directory.display().to_string());
-    let text = format!("{directory} has the policies of {written} of {all}.\n\n{lines}");
+    let text = format!("{directory} has the trust files of {written} of {all}.\n\n{lines}");
     Ok(Report { exit, json: json!({ "directory": directory, "groups": documents }), text })
 }
 
@@ -104,7 +106,7 @@ fn file_name(policy: &Policy, group: u32) -> Result<String, Failure> {
     let suffix = format!(".entangle/group/{group}");
     let cluster = origin::of_policy(policy).next().and_then(|log| log.strip_suffix(&suffix));
     let cluster = cluster.filter(|id| id.len() == 32 && id.bytes().all(|digit| digit.is_ascii_hexdigit()));
-    let foreign = || Failure::new(Exit::Unverified, format!("the node's policy is not that of group {group}"));
+    let foreign = || Failure::new(Exit::Unverified, format!("the node's trust file is not that of group {group}"));
     Ok(format!("{}-group-{group}.policy", cluster.ok_or_else(foreign)?))
 }
 
@@ -136,7 +138,7 @@ async fn obtain(remote: &Remote, trust: Option<&Trust>, witnesses: Option<usize>
 async fn from_trusted(remote: &Remote, trust: &Trust, claimed: &Policy) -> Result<(Policy, String), Failure> {
     let log = origin::of_policy(claimed).next().unwrap_or_default();
     let Some(root) = trust.of_root(log).filter(|_| origin::group_of(log) != Some(GroupId::ROOT.0)) else {
-        let refused = |reason| Failure::new(Exit::Unverified, format!("no policy can be derived: {reason}"));
+        let refused = |reason| Failure::new(Exit::Unverified, format!("no trust file can be derived: {reason}"));
         return follow(remote, trust.for_log(log).map_err(refused)?.1.clone(), claimed).await;
     };
     let broken = match trust.of_log(log) {
@@ -166,13 +168,13 @@ fn highest_replica(policy: &Policy) -> Option<u32> {
 /// can keep quiet about later ones.
 async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Result<(Policy, String), Failure> {
     let no_epoch =
-        || Failure::usage("a policy names no epoch; give --from one that `entangle ledger trust-file` has written");
+        || Failure::usage("a trust file names no epoch; give --from one that `entangle ledger trust-file` has written");
     let ((mut at, _), (goal, _)) = epoch_of(&trusted).zip(epoch_of(claimed)).ok_or_else(no_epoch)?;
     let unverified = |at, reason: &dyn std::fmt::Display| {
         let said = format!(
-            "no chain of handovers leads from epoch {at} to the policy of {}, of epoch {goal}: {reason}; try again \
-             in a moment, or at another member. If no member has one, as after a rescue or a restore, fetch the \
-             policy without --from and compare it with one from elsewhere",
+            "no chain of handovers leads from epoch {at} to the trust file of {}, of epoch {goal}: {reason}; try \
+             again in a moment, or at another member. If no member has one, as after a rescue or a restore, fetch the \
+             trust file without --from and compare it with one from elsewhere",
             remote.client.endpoint()
         );
         Failure { exit: Exit::Unverified, ..Failure::failed(said) }
@@ -195,7 +197,7 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
     let seconds = accepted.cosigned.iter().map(|(_, time)| *time).min().unwrap_or_default();
     let when = crate::when::format(seconds.saturating_mul(1000));
     let trust = format!(
-        "it was verified from the policy that you trust. It is for epoch {at}, whose members signed the node's latest \
+        "it was verified from your trust file. It is for epoch {at}, whose members signed the node's latest \
          checkpoint at {when}"
     );
     Ok((trusted, trust))

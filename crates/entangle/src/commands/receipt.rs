@@ -71,7 +71,7 @@ pub(super) fn run_verify(
     let strict = asking(policy, WITNESSED);
     if args.witnessed && strict.is_none() {
         return Err(Failure::usage(format!(
-            "{} names no witnesses; fetch a policy that does, or leave --witnessed out",
+            "{} names no witnesses; fetch a trust file that does, or leave --witnessed out",
             path.display()
         ))
         .into());
@@ -93,7 +93,7 @@ pub(super) fn run_verify(
         let lack = match &verified.level {
             _ if must_be_witnessed && !is_witnessed => "too few of the witnesses have cosigned it".to_owned(),
             Level::Commit { has_quorum: false, vouched_by, .. } => {
-                format!("fewer than the quorum of the policy attest it ({})", vouched_by.join(", "))
+                format!("fewer than the quorum of the trust file attest it ({})", vouched_by.join(", "))
             }
             _ => return Ok((is_witnessed, verified)),
         };
@@ -159,8 +159,8 @@ fn member_keys(policy: &Policy) -> Option<Vec<&str>> {
 fn with_advice(error: &VerifyError) -> String {
     match error {
         VerifyError::Included(ProofCheckError::Checkpoint(CheckError::Quorum(_))) => format!(
-            "{error}; if the members have changed, use the policy from the time of the receipt, or run `entangle \
-             receipt upgrade` with the current policy"
+            "{error}; if the members have changed, use the trust file from the time of the receipt, or run `entangle \
+             receipt upgrade` with the current one"
         ),
         _ => error.to_string(),
     }

@@ -53,7 +53,7 @@ impl Trust {
             // An outdated copy would keep the keys of removed members trusted.
             if let Some((other, _)) = origin::of_policy(&policy).find_map(|log| trust.of_log(log)) {
                 return Err(Failure::usage(format!(
-                    "{} and {} are policies of the same log; keep only one in that directory, or name one with {flag}",
+                    "{} and {} are trust files of the same log; keep one in that directory, or name one with {flag}",
                     other.display(),
                     path.display()
                 )));
@@ -96,10 +96,10 @@ impl Trust {
         match (self.of_log(log), origin::group_of(log).filter(|_| self.knows_cluster_of(log))) {
             (Some(found), _) => Ok(found),
             (None, Some(group)) => Err(format!(
-                "it belongs to group {group}, and {path} has no policy of that group; `entangle ledger trust-file \
-                 --out-dir DIR` writes one for each group, and derives them from the root's policy with --from"
+                "it belongs to group {group}, and {path} has no trust file of that group; `entangle ledger trust-file \
+                 --out-dir DIR` writes one for each group, and derives them from the root's with --from"
             )),
-            (None, None) if self.is_directory => Err(format!("{path} has no policy of the log {}", escaped(log))),
+            (None, None) if self.is_directory => Err(format!("{path} has no trust file of the log {}", escaped(log))),
             (None, None) => Ok(self.first()),
         }
     }
@@ -127,19 +127,19 @@ fn files_in(directory: &Path, flag: &str) -> Result<Vec<PathBuf>, Failure> {
         }
     }
     if paths.is_empty() {
-        return Err(Failure::failed(format!("{name} holds no policy; name the cluster's policy with {flag}")));
+        return Err(Failure::failed(format!("{name} holds no trust file; name the cluster's with {flag}")));
     }
     paths.sort_unstable();
     Ok(paths)
 }
 
 fn read_policy(path: &Path, flag: &str) -> Result<Policy, Failure> {
-    let (name, advice) = (path.display(), format!("name the cluster's policy with {flag}"));
+    let (name, advice) = (path.display(), format!("name the cluster's trust file with {flag}"));
     let bytes = files::read_text(path)
         .map(|text| as_issued(&text))
         .map_err(|error| Failure::failed(format!("{name} cannot be read: {error}; {advice}")))?;
     let policy = Policy::from_bytes(&bytes)
-        .map_err(|error| Failure::failed(format!("{name} is not a policy: {error}; {advice}")))?;
+        .map_err(|error| Failure::failed(format!("{name} is not a trust file: {error}; {advice}")))?;
     if origin::mixes_groups(&policy) {
         return Err(Failure::failed(format!(
             "{name} has the logs of several groups, which would let one certify another's; keep a file for each group \

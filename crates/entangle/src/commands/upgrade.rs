@@ -59,8 +59,8 @@ pub(super) async fn run(
     let text = ReceiptFile { receipt, untrusted_policy: shown }.to_text()?;
     let verified = check(text.as_bytes(), policy).map_err(|reason| {
         unverified(format!(
-            "the node's proof does not verify ({reason}), and {name} is unchanged; fetch the policy again if members \
-             have changed"
+            "the node's proof does not verify ({reason}), and {name} is unchanged; fetch the trust file again if \
+             members have changed"
         ))
     })?;
     let is_witnessed = is_witnessed(text.as_bytes(), &verified, policy);

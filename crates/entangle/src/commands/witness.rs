@@ -18,7 +18,7 @@ use crate::logs::{self, Format};
 use crate::settings::{Environment, Origin, Sourced, address};
 use crate::signals::Shutdown;
 
-/// Between two looks at whether the policies of the logs have changed.
+/// Between two looks at whether the trust files of the logs have changed.
 const LOGS_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: &WitnessArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
@@ -80,10 +80,13 @@ fn announce(console: Console, dir: &Path, port: &WitnessPort, witness: &Witness)
         ("name", key.name().to_owned()),
         ("address", style.bold(&url)),
         ("keys", format!("{keys}, for verifiers of its signatures")),
-        ("logs", format!("{}, from the policies in {}", counted(origins.len() as u64, "log", "logs"), logs.display())),
+        (
+            "logs",
+            format!("{}, from the trust files in {}", counted(origins.len() as u64, "log", "logs"), logs.display()),
+        ),
     ];
     console.line(&format!(
-        "{}\n\n{}\nTo give it the policy of a cluster, and to configure that cluster's nodes with a copy of its \
+        "{}\n\n{}\nTo give it the trust file of a cluster, and to configure that cluster's nodes with a copy of its \
          public keys:\n\n  entangle ledger trust-file --endpoint URL --out {}\n  entangle serve --witness {}\n",
         style.bold("This witness is ready."),
         columns(style, &rows),
@@ -102,14 +105,14 @@ async fn follow_logs(witness: Arc<Witness>) {
         match read {
             Ok(has_changed) => {
                 if has_changed {
-                    tracing::info!(logs = witness.origins().len(), "reloaded the policies of the logs");
+                    tracing::info!(logs = witness.origins().len(), "reloaded the trust files of the logs");
                 }
                 trouble.clear();
             }
             Err(error) => {
                 let reason = error.to_string();
                 if reason != trouble {
-                    tracing::warn!(%reason, "cannot reload the policies of the logs; keeping the previous ones");
+                    tracing::warn!(%reason, "cannot reload the trust files of the logs; keeping the previous ones");
                     trouble = reason;
                 }
             }

@@ -124,7 +124,9 @@ impl Verification<'_> {
         let receipt = receipt_in(&read_receipt(self.export)?).map_err(unverified)?;
         let (seal, verified) = Seal::verify(&receipt.into_plain(), self.policy).map_err(|error| match error {
             SealError::Receipt(VerifyError::Included(ProofCheckError::Checkpoint(CheckError::Quorum(_)))) => {
-                unverified(format!("{error}; if the members have changed, use the policy from the time of the export"))
+                unverified(format!(
+                    "{error}; if the members have changed, use the trust file from the time of the export"
+                ))
             }
             _ => unverified(error),
         })?;
