@@ -11,7 +11,7 @@ import { badge, button, card, empty, heading, live, name, notice, stat, table } 
 const DECISIONS_MAX = 50;
 /** @type {Record<string, string>} */
 const MODES = {
-  off: "only zones set by hand apply",
+  off: "only ranges set by hand apply",
   learned: "chooses leases and homes from the load",
   optimizer: "an older name for learned",
   shadow: "an older name for learned",
@@ -22,7 +22,7 @@ const REASONS = {
   idle: "The range became idle",
   unavailable: "A member became slow or unavailable",
   regrouped: "It became part of a larger range",
-  manual: "A zone set by hand overlaps it",
+  manual: "A range set by hand overlaps it",
   erased: "A key in the range was erased",
 };
 
