@@ -45,6 +45,8 @@ test("adds, changes and removes a CORS rule", async () => {
   await button(page, "Edit Rule 1").click();
   await input("PUT").check();
   await submit(page, "Save", { "Response headers": "ETag", "Seconds to cache the permission": "0" });
+  await button(page, "Edit Rule 1").click();
+  await submit(page, "Save", { "Request headers": "authorization, x-amz-date," });
   expect(Object.fromEntries((await preflight()).headers)).toMatchObject({
     "access-control-allow-origin": origin,
     "access-control-expose-headers": "ETag",

@@ -74,7 +74,11 @@ function form(rule) {
   ];
   const toXml = (/** @type {FormData} */ data) => {
     const text = (/** @type {string} */ tag) => String(data.get(tag) ?? "");
-    const entered = (/** @type {string} */ tag) => linesOf(text(tag), stored(tag));
+    // Lists are often pasted with commas, and an entry with one would match no request.
+    const entered = (/** @type {string} */ tag) =>
+      linesOf(text(tag), stored(tag)).flatMap((line) =>
+        stored(tag).includes(line) ? [line] : line.split(/\s*,\s*/).filter(Boolean),
+      );
     const chosen = data.getAll("method").map(String);
     if (!entered("AllowedOrigin").length) throw new Error("Enter at least one origin.");
     if (!chosen.length) throw new Error("Choose at least one method.");
