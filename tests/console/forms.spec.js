@@ -103,6 +103,8 @@ test("the website form keeps routing rules until it is told to remove them", asy
   expect(await read("website")).toMatch(/"><RedirectAllRequestsTo><HostName>www.example.org<.*<Protocol>https</);
 
   await edit("website");
+  await input("Requests to the website").selectOption("serve");
+  await expect(input("Index document")).toHaveValue("index.html");
   await input("Requests to the website").selectOption("off");
   await submit(page, "Save");
   await expect(read("website")).rejects.toThrow("NoSuchWebsiteConfiguration");

@@ -43,7 +43,7 @@ export async function editWebsite(bucket, saved) {
       part.tagName === "RoutingRules" ? counted(elementsAt(part, "RoutingRule").length, "routing rule") : part.tagName,
     )
     .join(", ");
-  const [index, error] = [root ? stored("IndexDocument/Suffix") : "index.html", stored("ErrorDocument/Key")];
+  const [index, error] = [stored("IndexDocument/Suffix") || "index.html", stored("ErrorDocument/Key")];
   const host = stored("RedirectAllRequestsTo/HostName");
 
   const serving = h(
