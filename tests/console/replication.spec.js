@@ -208,6 +208,29 @@ test("a long lag, an unknown lag and an unreadable state are problems", async ()
   await expect(health().getByRole("heading")).toHaveText("Healthy");
 });
 
+test("a replacement copies no more than the form says, and no more than before", async () => {
+  await source.request("PUT", "/mixed");
+  await store.request("PUT", "/mixed-copy");
+  await visit(page, "backups");
+  await openForm("mixed");
+  await submit(page, "Start", { ...fields("mixed-copy"), Prefix: "public/" });
+  const before = await rules("mixed");
+  await openForm("mixed");
+  await dialog().getByText("More settings", { exact: true }).click();
+  await dialog().getByLabel("Replace a target").check();
+  await submit(page, "Start", fields("mixed-copy"), "has the prefix “public/”");
+  expect(await rules("mixed")).toBe(before);
+
+  const write = (body) => source.request("PUT", "/mixed", { query: "replication=", body });
+  await write(before.replace("<ID>mixed<", "<ID>other<"));
+  await submit(page, "Start", { Prefix: "public/a/" }, "a rule that this form cannot show");
+  await write(before);
+  await submit(page, "Start");
+  expect(await rules("mixed")).toBe(before.replace("public/", "public/a/"));
+  await button(page, "Stop the copy of mixed").click();
+  await submit(page, "Stop");
+});
+
 test("shows a stalled copy with its runbook, also to a monitor, who can change nothing", async () => {
   await store.stop();
   await source.put("photos", "waits", "x");

@@ -1,7 +1,7 @@
 // Adds and removes a bucket's replication rules for one target, and keeps all others as they are stored.
 
 import { request } from "./api.js";
-import { readRules, serialize, textAt } from "./rule-store.js";
+import { elementsAt, readRules, serialize, textAt } from "./rule-store.js";
 import { address, sendDocument, xml } from "./s3.js";
 
 const ARN_PREFIX = "arn:aws:s3:::";
@@ -37,6 +37,25 @@ export async function setRule(bucket, target, { prefix, deleteMarkers, kms }) {
   ]);
   const written = rules.map((rule) => (rule === earlier ? added : serialize(rule)));
   await write(bucket, role, earlier ? written : [...written, added]);
+}
+
+/**
+ * Fails if, after `setRule`, the target would get objects that it does not get now, or objects outside the prefix.
+ * @param {string} bucket
+ * @param {string} target
+ * @param {string} prefix
+ */
+export async function expectNoWider(bucket, target, prefix) {
+  for (const rule of (await read(bucket)).rules.filter((rule) => isFor(rule, target))) {
+    const hasTags = ["Filter/Tag", "Filter/And"].some((path) => elementsAt(rule, path).length);
+    if (hasTags || textAt(rule, "ID") !== target || textAt(rule, "Status") !== "Enabled") {
+      throw new Error("The copy has a rule that this form cannot show. To replace its rules, stop the copy first.");
+    }
+    const stored = textAt(rule, "Filter/Prefix", "Prefix");
+    if (!prefix.startsWith(stored)) {
+      throw new Error(`The copy has the prefix “${stored}”. Enter it again. To copy more, stop the copy first.`);
+    }
+  }
 }
 
 /**

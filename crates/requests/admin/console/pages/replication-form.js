@@ -3,7 +3,7 @@
 import { ApiError, get, native } from "../api.js";
 import { ask, checkbox, field, labelled, select, textArea } from "../dialogs.js";
 import { h } from "../dom.js";
-import { setRule } from "../replication-rules.js";
+import { expectNoWider, setRule } from "../replication-rules.js";
 import { reload } from "../router.js";
 import { list, listBuckets } from "../s3.js";
 import { toast } from "../ui.js";
@@ -44,6 +44,8 @@ async function submit(value, data) {
   const [bucket, prefix] = [value("bucket"), String(data.get("prefix"))];
   const [name, replace] = [value("name") || bucket.replaceAll(".", "-"), data.has("replace")];
   const isNew = await expectUsable(name, bucket, replace);
+  // The form starts empty, so someone who only changes the key would otherwise copy the whole bucket.
+  if (!isNew) await expectNoWider(bucket, name, prefix);
   const optional = (/** @type {string} */ field) => value(field) || undefined;
   const settings = {
     access_key: value("access_key"),
