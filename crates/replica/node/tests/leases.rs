@@ -339,3 +339,21 @@ async fn what_is_new_waits_until_the_group_was_upgraded() {
     group.have_one_ledger().await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_that_only_leases_fill_is_trimmed() {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.checkpoint_len = 8 << 10;
+    (1..=3).for_each(|replica| group.start_node(replica));
+    for replica in 1..=3 {
+        group.is_ready(replica).await;
+    }
+    create_bucket(group.node(1), "photos").await;
+    group.node(1).change(Change::Upgrade).await.unwrap();
+    let node = group.node(1);
+    within(PATIENCE, async || (node.membership().epoch.0 > 1 && node.ready().is_ok()).then_some(())).await;
+    say(node, leased_by(Holders::Everyone)).await;
+    let has_asked = |replica: u32| group.node(replica).jobs().iter().any(|job| job.name == "journal-trim");
+    within(6 * PATIENCE, async || (1..=3).any(has_asked).then_some(())).await;
+    group.stop().await;
+}

@@ -91,6 +91,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
         erase::spawn(group, &erasure);
         archive::spawn(group);
         heal::spawn(group);
+        journals::spawn(group);
         autopilot::spawn(group);
     }
     erasure
