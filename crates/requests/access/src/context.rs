@@ -27,6 +27,8 @@ pub struct RequestContext {
     pub id: RequestId,
     /// When the head was received.
     pub arrived: Instant,
+    /// How long a write had by then been on its way from the gateway or node that its client sent it to.
+    pub forwarded_for: Duration,
     /// The request body.
     pub inbound: Arc<Inbound>,
     /// `None` for an anonymous request.
@@ -100,6 +102,7 @@ impl RequestContext {
         Self {
             id,
             arrived: Instant::now(),
+            forwarded_for: Duration::ZERO,
             inbound,
             signer: None,
             caller: Caller::default(),
@@ -121,10 +124,10 @@ impl RequestContext {
         }
     }
 
-    /// For how long the request has been here, apart from the time in which its client sent the body.
+    /// For how long the request has been in the cluster, apart from the time in which its client sent the body.
     #[must_use]
     pub fn delay(&self) -> Duration {
-        self.arrived.elapsed().saturating_sub(self.inbound.awaited())
+        self.forwarded_for + self.arrived.elapsed().saturating_sub(self.inbound.awaited())
     }
 
     /// Notes who signed the request; `None` for an anonymous one.

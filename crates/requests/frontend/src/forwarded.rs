@@ -6,7 +6,7 @@ mod parked;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use node::Node;
 use s3wire::batch::{BATCH_MARK, COLLECT_MARK, Ticket};
 use s3wire::body::RequestBody;
 use s3wire::delegation::{CHANNEL_MARK, Delegate, Duplex, Rendezvous};
-use s3wire::forwarded::{DELEGATED, DataOnlyToken, FORWARDED, Forwarded, UNSERVED};
+use s3wire::forwarded::{ARRIVED, Arrived, DELEGATED, DataOnlyToken, FORWARDED, Forwarded, UNSERVED};
 use serving::Peer;
 use serving::limits::{HTTP1_BUF_LEN_MAX, IDLE_TIMEOUT};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
@@ -49,6 +49,8 @@ pub struct ForwardedRequests {
     sender: Sender,
     /// It is a gateway whose token allows no administration.
     is_data_only: bool,
+    /// The zero of [`ForwardedRequests::clock_ms`].
+    started: Instant,
 }
 
 enum Phase {
@@ -69,6 +71,7 @@ impl ForwardedRequests {
             batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)),
             sender: Sender::Gateway,
             is_data_only: false,
+            started: Instant::now(),
         }
     }
 
@@ -120,6 +123,12 @@ impl ForwardedRequests {
     #[must_use]
     pub fn is_drained(&self) -> bool {
         matches!(*self.phase.borrow(), Phase::Drained)
+    }
+
+    /// The monotonic clock by which gateways date the writes that they forward.
+    #[must_use]
+    pub fn clock_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Resolves when the node starts serving, starts draining or is drained, at any time after this call.
@@ -187,6 +196,10 @@ impl ForwardedRequests {
             request.extensions_mut().insert(DataOnlyToken);
         }
         request.extensions_mut().insert(forwarded);
+        let arrived_ms = request.headers_mut().remove(ARRIVED).and_then(|ms| ms.to_str().ok()?.parse::<u64>().ok());
+        if let Some(arrived) = arrived_ms.and_then(|ms| self.started.checked_add(Duration::from_millis(ms))) {
+            request.extensions_mut().insert(Arrived(arrived));
+        }
         if let Some(client) = forwarded.client {
             request.extensions_mut().insert(Peer(client));
         }

@@ -18,7 +18,7 @@ use s3s::service::S3Service;
 use s3s::{Body, S3Result, s3_error};
 use s3wire::body::{BodyFault, Inbound, Payload, RequestBody, discard};
 use s3wire::elements::{ExtraElements, Verbatim, escape_carriage_returns};
-use s3wire::forwarded::Forwarded;
+use s3wire::forwarded::{Arrived, Forwarded};
 use s3wire::groups::{GROUP_HEADER, no_such_group};
 use s3wire::host::Domains;
 use s3wire::limits::{DOCUMENT_LEN_MAX, UNRESERVED_LEN_MAX};
@@ -107,6 +107,7 @@ impl PipelineService {
         let cors_request = pipeline.cors.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
         (context.delegate, context.groups) = (head.extensions.remove(), groups);
+        context.forwarded_for = head.extensions.get::<Arrived>().map_or(Duration::ZERO, |arrived| arrived.0.elapsed());
         let started = context.arrived;
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head, source));
         if logged.is_some() {

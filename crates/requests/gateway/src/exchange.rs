@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use s3s::{Body, S3Error, s3_error};
 use s3wire::body::RequestBody;
 use s3wire::delegation::Offer;
-use s3wire::forwarded::{FORWARDED, Forwarded};
+use s3wire::forwarded::{Arrived, FORWARDED, Forwarded};
 use s3wire::groups::ROUTE;
 use s3wire::response;
 use serving::{InFlight, Peer};
@@ -48,6 +48,9 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
     let (mut head, incoming) = request.into_parts();
     let is_small = batches::is_small(&head, &http_body::Body::size_hint(&incoming));
     let request_body = take_body(&mut head, RequestBody::Streamed(incoming), is_small);
+    if !head.method.is_safe() {
+        head.extensions.insert(Arrived(started));
+    }
     let mut slot = state.load.admit().await;
     let relayed = match slot {
         Some(_) => forward(state, &mut head, &request_body, is_small).await,

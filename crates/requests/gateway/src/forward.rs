@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use s3s::{Body, S3Error, s3_error};
 use s3wire::batch::{BODY_LEN_MAX, COLLECT_MARK, Outcome, Ticket};
 use s3wire::delegation::{Channel, Duplex, Job, Offer};
-use s3wire::forwarded::{DELEGATED, UNSERVED};
+use s3wire::forwarded::{ARRIVED, Arrived, DELEGATED, UNSERVED};
 use serving::limits::HTTP1_BUF_LEN_MAX;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
@@ -96,7 +96,8 @@ impl<'a> Exchange<'a> {
 
     /// Tries members until one responds. A write goes to another member only if it provably was not started.
     async fn forward(self) -> Result<Relayed, Undelivered> {
-        let deadline = Instant::now() + MEMBER_TIMEOUT;
+        let began = Instant::now();
+        let deadline = began + MEMBER_TIMEOUT;
         let mut tried = Vec::new();
         loop {
             let Some((link, batches)) = self.choose(&tried) else {
@@ -108,7 +109,9 @@ impl<'a> Exchange<'a> {
                 continue;
             };
             let member = link.replica();
-            match self.send(&link, batches).await {
+            let dated = self.dated_head(&*link, began);
+            let attempt = Exchange { head: dated.as_ref().unwrap_or(self.head), ..self };
+            match attempt.send(&link, batches).await {
                 Ok((response, _)) if response.headers().contains_key(UNSERVED) => {}
                 Ok(relayed) if !relayed.0.headers().contains_key(DELEGATED) => return Ok(relayed),
                 Ok((response, tasks)) => match Box::pin(self.download(&*link, response)).await {
@@ -152,6 +155,20 @@ impl<'a> Exchange<'a> {
             };
             Some((link?, pool.batches))
         })
+    }
+
+    /// The head of a write, with its time of arrival. If the link fails for a moment, the member may get the write after its client
+    /// has given up and written again elsewhere, and must not take it for the newer one.
+    fn dated_head(self, link: &dyn MemberLink, began: Instant) -> Option<Parts> {
+        if self.head.method.is_safe() {
+            return None;
+        }
+        let arrived = self.head.extensions.get::<Arrived>().map_or(began, |arrived| arrived.0);
+        let waited_ms = u64::try_from(arrived.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let arrived_ms = link.clock_ms()?.saturating_sub(waited_ms);
+        let mut head = self.head.clone();
+        head.headers.insert(ARRIVED, arrived_ms.into());
+        Some(head)
     }
 
     async fn send(self, link: &Arc<dyn MemberLink>, batches: &Batches) -> Result<Relayed, Failure> {

@@ -33,6 +33,9 @@ pub trait MemberLink: Send + Sync + 'static {
     /// Whether the member serves batch streams. Members before 0.3.0 do not.
     fn accepts_batches(&self) -> bool;
 
+    /// About what the clock in the member's heartbeats shows now. Members before 0.6.0 send none.
+    fn clock_ms(&self) -> Option<u64>;
+
     /// Whether another connection has replaced this one, which then closes with its last stream.
     fn is_replaced(&self) -> bool;
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::net::IpAddr;
+use std::time::Instant;
 
 use http::{HeaderName, HeaderValue};
 
@@ -9,6 +10,9 @@ use crate::delegation::Offer;
 
 /// Carries [`Forwarded`]. It has no meaning on a member's own S3 port.
 pub const FORWARDED: HeaderName = HeaderName::from_static("entangle-forwarded");
+
+/// Carries [`Arrived`] with a write, in milliseconds of the clock in the member's heartbeats.
+pub const ARRIVED: HeaderName = HeaderName::from_static("entangle-arrived");
 
 /// Marks a response to a request that the member has not looked at, so that another member may serve it.
 pub const UNSERVED: HeaderName = HeaderName::from_static("entangle-unserved");
@@ -19,6 +23,10 @@ pub const DELEGATED: HeaderName = HeaderName::from_static("entangle-delegated");
 /// Among the extensions of a request from a gateway whose token allows no administration.
 #[derive(Clone, Copy, Debug)]
 pub struct DataOnlyToken;
+
+/// When a request reached the first gateway or node. It is among the extensions of a forwarded write.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrived(pub Instant);
 
 /// What a gateway knows of a request and the member does not. It is among the extensions of a forwarded request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

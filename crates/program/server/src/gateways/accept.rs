@@ -129,6 +129,7 @@ impl Acceptor {
             rescued: self.node.config().data.join(node::stopped::RESCUED).exists(),
             slow: self.node.is_slow_member(),
             arbiter: self.node.membership().is_arbiter(self.node.replica()),
+            clock_ms: Some(self.requests.clock_ms()),
         }
     }
 

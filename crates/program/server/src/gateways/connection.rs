@@ -13,6 +13,8 @@ use super::Heartbeat;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member whose last heartbeat is this old has missed two, and may be too slow to say that it is slow.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_millis(1250);
+/// How far a heartbeat may set the member's clock back. That follows a slower clock, but not a heartbeat that has waited in a queue.
+const CLOCK_DRIFT_MS_MAX: u64 = 10;
 
 pub(super) struct Connection {
     pub(super) link: GatewayLink,
@@ -22,6 +24,8 @@ pub(super) struct Connection {
     is_drained: AtomicBool,
     /// When the last heartbeat arrived, unless it said that the member is slow.
     well_at: Mutex<Option<Instant>>,
+    /// The member's clock in milliseconds, and when it showed that.
+    clock: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Connection {
@@ -34,11 +38,14 @@ impl Connection {
             is_replaced: AtomicBool::new(false),
             is_drained: AtomicBool::new(false),
             well_at: Mutex::default(),
+            clock: Mutex::default(),
         }
     }
 
     pub(super) fn note_heartbeat(&self, heartbeat: &Heartbeat) {
         *self.well_at.lock() = (!heartbeat.slow).then(Instant::now);
+        let lowest_ms = self.clock_ms().unwrap_or(0).saturating_sub(CLOCK_DRIFT_MS_MAX);
+        *self.clock.lock() = heartbeat.clock_ms.map(|ms| (ms.max(lowest_ms), Instant::now()));
     }
 
     pub(super) fn is_slow(&self) -> bool {
@@ -66,6 +73,11 @@ impl MemberLink for Connection {
 
     fn accepts_batches(&self) -> bool {
         self.accepts_batches
+    }
+
+    fn clock_ms(&self) -> Option<u64> {
+        let (ms, at) = (*self.clock.lock())?;
+        Some(ms.saturating_add(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)))
     }
 
     fn is_replaced(&self) -> bool {

@@ -47,6 +47,9 @@ struct Heartbeat {
     /// The member is an arbiter.
     #[serde(default)]
     arbiter: bool,
+    /// The member's monotonic clock, by which gateways date writes.
+    #[serde(default)]
+    clock_ms: Option<u64>,
 }
 
 impl Heartbeat {

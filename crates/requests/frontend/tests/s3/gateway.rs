@@ -13,21 +13,27 @@ pub(crate) struct Link {
     member: ForwardedRequests,
     accepts_batches: bool,
     streams: AtomicUsize,
+    /// Streams open only while nobody holds this.
+    pub(crate) outage: tokio::sync::Mutex<()>,
 }
 
 impl Link {
     pub(crate) fn new(replica: u32, member: &ForwardedRequests) -> Arc<Self> {
-        Arc::new(Self { replica, member: member.for_connection(), accepts_batches: true, streams: 0.into() })
+        Self::to(replica, member.for_connection(), true)
+    }
+
+    fn to(replica: u32, member: ForwardedRequests, accepts_batches: bool) -> Arc<Self> {
+        Arc::new(Self { replica, member, accepts_batches, streams: 0.into(), outage: tokio::sync::Mutex::default() })
     }
 
     /// The member does not announce batch streams, like one of release 0.2.0.
     pub(crate) fn without_batches(member: &ForwardedRequests) -> Arc<Self> {
-        Arc::new(Self { replica: 1, member: member.for_connection(), accepts_batches: false, streams: 0.into() })
+        Self::to(1, member.for_connection(), false)
     }
 
     /// The gateway has a data-only token.
     pub(crate) fn data_only(member: &ForwardedRequests, accepts_batches: bool) -> Arc<Self> {
-        Arc::new(Self { replica: 1, member: member.for_data_only_connection(), accepts_batches, streams: 0.into() })
+        Self::to(1, member.for_data_only_connection(), accepts_batches)
     }
 
     /// The streams that the gateway has opened so far.
@@ -44,6 +50,7 @@ impl MemberLink for Link {
 
     async fn open(&self) -> Option<Box<dyn Duplex>> {
         self.streams.fetch_add(1, Ordering::Relaxed);
+        drop(self.outage.lock().await);
         let ((near, far), member) = (tokio::io::duplex(1 << 18), self.member.clone());
         tokio::spawn(async move { member.serve(Box::new(far)).await });
         Some(Box::new(near))
@@ -51,6 +58,10 @@ impl MemberLink for Link {
 
     fn accepts_batches(&self) -> bool {
         self.accepts_batches
+    }
+
+    fn clock_ms(&self) -> Option<u64> {
+        Some(self.member.clock_ms())
     }
 
     fn is_replaced(&self) -> bool {

@@ -7,7 +7,8 @@ use testkit::cluster::Group;
 use testkit::wait::within;
 
 use crate::access::{policy, statement};
-use crate::client::{Answer, Client, Request};
+use crate::client::{Answer, Client, Credentials, Request};
+use crate::gateway::{self, Link};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -143,6 +144,29 @@ async fn a_node_that_is_cut_off_answers_who_is_content_with_what_it_has() {
     links.iter().for_each(|(from, to)| group.net.mend(*from, *to));
     let behind = read(&format!("at={}", newer.header("x-entangle-order"))).await.expect_status(200);
     assert_eq!(behind.text(), "new");
+    for server in servers {
+        server.close().await;
+    }
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_waits_on_the_link_of_a_gateway_replaces_no_newer_one() {
+    let (group, servers) = start().await;
+    let member = servers[0].client();
+    send_until_served(member.put("/bkt")).await.expect_status(200);
+    for link in [Link::new(1, &servers[0].forwarded), Link::without_batches(&servers[0].forwarded)] {
+        let (s3, _) = gateway::start(gateway::config(), std::slice::from_ref(&link)).await;
+        let client = Client::new(s3, Credentials::new(ACCESS_KEY, SECRET_KEY));
+        let outage = link.outage.lock().await;
+        let delayed = tokio::spawn(client.put("/bkt/k").body("old").send());
+        within(PATIENCE, async || (link.streams() > 0).then_some(())).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        send_until_served(member.put("/bkt/k").body("new")).await.expect_status(200);
+        drop(outage);
+        assert_eq!(delayed.await.unwrap().status, 503);
+        assert_eq!(send_until_served(member.get("/bkt/k")).await.text(), "new");
+    }
     for server in servers {
         server.close().await;
     }
