@@ -132,3 +132,22 @@ async fn a_transfer_sends_the_difference_and_frees_the_old_state() {
     has_the_last_round(group.node(3)).await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_says_why_its_transfer_fails() {
+    let mut group = start(0).await;
+    group.have_one_ledger().await;
+    group.stop_node(3).await;
+    fill_a_segment(group.node(1)).await;
+    until(async || first_segments(&group.folder().join("1")).is_empty()).await;
+    group.full = Some(3);
+    group.start_node(3);
+    let cause = "the state transfer has failed: it cannot be stored here";
+    until(async || group.node(3).ready().is_err_and(|refusal| refusal.to_string().contains(cause))).await;
+    group.stop_node(3).await;
+    group.full = None;
+    group.start_node(3);
+    group.is_ready(3).await;
+    has_the_last_round(group.node(3)).await;
+    group.stop().await;
+}

@@ -183,7 +183,7 @@ impl Group {
 
     /// The same without regard to the root group.
     pub(crate) fn ready_in_group(&self) -> Result<(), WriteError> {
-        self.readiness.check().map_err(|refusal| match (refusal, self.transfer.fetcher.status()) {
+        self.readiness.check().map_err(|refusal| match (refusal, self.transfer.fetcher.describe()) {
             (WriteError::NotReady(reason), Some(transfer)) => WriteError::NotReady(format!("{reason} ({transfer})")),
             (refusal, _) => refusal,
         })?;

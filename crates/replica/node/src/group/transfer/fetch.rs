@@ -34,6 +34,8 @@ use crate::replica::stagger_of;
 
 /// How long a partial snapshot is kept after the last attempt. It holds on to the files that it shares with the state.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
+/// How long the error of an attempt is reported. A member that still needs a state tries again much sooner.
+const FAILURE_SHOWN_FOR: Duration = Duration::from_secs(5);
 
 /// Fetches snapshots, and keeps a partly fetched one between attempts.
 pub(crate) struct Fetcher {
@@ -47,6 +49,8 @@ pub(crate) struct Fetcher {
     /// The running attempt, and when the last one ended.
     progress: parking_lot::Mutex<Weak<Progress>>,
     attempted: parking_lot::Mutex<Instant>,
+    /// Why the last attempt failed.
+    failure: parking_lot::Mutex<Option<String>>,
     /// The work that [`Fetcher::take_progress`] has last seen.
     reported: AtomicU64,
     /// A snapshot that began with the local rows was unreadable or invalid, so the next one begins empty.
@@ -68,6 +72,7 @@ impl Fetcher {
             effort: Arc::default(),
             progress: parking_lot::Mutex::default(),
             attempted: parking_lot::Mutex::new(Instant::now()),
+            failure: parking_lot::Mutex::default(),
             reported: AtomicU64::new(0),
             distrusts_local_rows: AtomicBool::new(false),
             has_leftovers: AtomicBool::new(false),
@@ -103,6 +108,19 @@ impl Fetcher {
     pub(crate) fn take_progress(&self) -> bool {
         let work = self.host.metrics.fetched_state_bytes() + self.effort.checked();
         self.reported.swap(work, Ordering::Relaxed) != work
+    }
+
+    /// The progress of the running transfer, or else the error of one that has just failed.
+    pub(crate) fn describe(&self) -> Option<String> {
+        if let Some(status) = self.status() {
+            return Some(status.to_string());
+        }
+        let is_recent = self.attempted.lock().elapsed() < FAILURE_SHOWN_FOR;
+        self.failure
+            .lock()
+            .as_ref()
+            .filter(|_| is_recent)
+            .map(|error| format!("the state transfer has failed: {error}"))
     }
 
     /// The transfer that is running.
@@ -198,6 +216,9 @@ impl Fetcher {
             let outcome =
                 self.bring_up_from(staged, &Peer { host: self.host.clone(), link: link.clone() }, wanted).await;
             *self.attempted.lock() = Instant::now();
+            // A member whose snapshot is too old has a newer one soon.
+            *self.failure.lock() =
+                outcome.as_ref().err().filter(|error| !matches!(error, FetchError::Old(_))).map(ToString::to_string);
             match outcome {
                 Ok(()) => {
                     self.distrusts_local_rows.store(false, Ordering::Relaxed);
