@@ -30,7 +30,7 @@ fn times_ms(writes: &[WriteLatency]) -> Vec<[u64; 2]> {
 #[test]
 fn three_regions_wait_for_the_nearest_and_a_code_for_the_farthest() {
     let plan = planned(&format!("{THREE},b:c=80"));
-    assert_eq!(times_ms(&plan.writes), [[26, 51], [26, 51], [66, 131]]);
+    assert_eq!(times_ms(&plan.writes), [[26, 31], [26, 31], [66, 71]]);
     assert_eq!(times_ms(&plan.losses[0].writes), [[86, 171]; 2]);
     assert_eq!((plan.usable_bytes, plan.first_full.as_deref()), (Some(4_000_000_000_000), Some("new-1")));
     assert!(plan.losses.iter().all(|loss| loss.health.serves == Some(true) && loss.health.keeps_writes == Some(true)));
@@ -41,10 +41,23 @@ fn three_regions_wait_for_the_nearest_and_a_code_for_the_farthest() {
 }
 
 #[test]
+fn a_large_write_takes_a_second_round_trip_unless_its_body_is_in_flight() {
+    let layout = planned(&format!("{THREE},b:c=80")).layout;
+    let first_ms = |layout: &Layout, flags: &str| times_ms(&changed(layout.clone(), flags).unwrap().writes)[0];
+    assert_eq!(first_ms(&layout, ""), [26, 31]);
+    assert_eq!(first_ms(&layout, "--copies 3"), [26, 91], "the holders are more than a majority");
+    assert_eq!(first_ms(&layout, "--rtt a:b=8"), [14, 27], "the holder is near");
+    assert_eq!(first_ms(&layout, "--rtt a:b=700,a:c=900"), [706, 1411], "the copy would miss its deadline");
+    let mut older = layout;
+    older.logic = types::versions::LOGIC_WITH_BODIES_IN_FLIGHT - 1;
+    assert_eq!(first_ms(&older, ""), [26, 51]);
+}
+
+#[test]
 fn a_near_arbiter_speeds_up_commits_but_takes_no_bodies() {
     let plan = planned(CENTRES);
     assert_eq!((plan.writes[0].echo, plan.writes[1].echo), (Some(true), Some(false)));
-    assert_eq!(times_ms(&plan.writes)[..2], [[17, 62], [46, 91]]);
+    assert_eq!(times_ms(&plan.writes)[..2], [[17, 52], [46, 52]]);
     assert_eq!(times_ms(&plan.losses[1].writes)[0], [17, 23], "both copies stay in the surviving centre");
     assert!((3800..=4000).contains(&(plan.usable_bytes.unwrap() / 1_000_000_000)), "{plan:?}");
 }

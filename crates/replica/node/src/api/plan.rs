@@ -11,9 +11,9 @@ use types::ReplicaId;
 use types::limits::MEMBERS_MAX;
 use types::object::PlacementId;
 use types::storage::{MemberPolicy, Rule};
-use types::versions::LOGIC_WITH_SITES;
+use types::versions::{LOGIC_WITH_BODIES_IN_FLIGHT, LOGIC_WITH_SITES};
 
-use crate::blobs::holders;
+use crate::blobs::{holders, in_flight};
 pub use crate::group::identity::faults_of;
 
 use crate::net::health::RegionLoss;
@@ -98,7 +98,7 @@ pub struct Latency {
     pub is_echo: Option<bool>,
     /// Of an inline body.
     pub small: Result<Duration, NoEstimate>,
-    /// Of a body that is stored before its command, without the time to transmit its bytes.
+    /// Of a body of one chunk, without the time to transmit its bytes.
     pub large: Result<Duration, NoEstimate>,
 }
 
@@ -185,11 +185,7 @@ impl Model {
             let path = self.commit(writer.id, &running);
             let is_echo = path.as_ref().ok().map(|path| !path.echo_quorum.is_empty());
             let small = path.map(|path| self.commit_time(&path));
-            let large = match (small, self.store_time(writer.id, &running)) {
-                (Ok(commit), Ok(store)) => Ok(store + commit),
-                (Err(NoEstimate::Fails), _) | (_, Err(NoEstimate::Fails)) => Err(NoEstimate::Fails),
-                _ => Err(NoEstimate::Unknown),
-            };
+            let large = self.large_time(writer.id, &running, small);
             Latency { region: writer.region.clone(), is_echo, small, large }
         };
         writers.into_iter().map(latency).collect()
@@ -223,19 +219,24 @@ impl Model {
     }
 
     fn commit(&self, writer: ReplicaId, running: &[ReplicaId]) -> Result<CommitPath<ReplicaId>, NoEstimate> {
-        let (n, f) = (self.proposal.members.len(), self.proposal.faults as usize);
-        if running.len() + f < n {
+        if running.len() + (self.proposal.faults as usize) < self.proposal.members.len() {
             return Err(NoEstimate::Fails);
         }
+        self.path_among(writer, running)
+    }
+
+    /// The quickest commit whose quorum consists of some of these members.
+    fn path_among(&self, writer: ReplicaId, members: &[ReplicaId]) -> Result<CommitPath<ReplicaId>, NoEstimate> {
+        let (n, f) = (self.proposal.members.len(), self.proposal.faults as usize);
         // An echo can take any link. The driver would regard one without a round trip as down, and choose a slower quorum.
         let mut between_ns = BTreeMap::new();
-        for from in running.iter().filter(|from| f >= 2 || **from == writer) {
-            for to in running {
+        for from in members.iter().filter(|from| f >= 2 || **from == writer) {
+            for to in members {
                 between_ns.insert((*from, *to), self.round_trip(*from, *to)?.as_nanos() as u64);
             }
         }
         let others: Vec<(ReplicaId, u64)> =
-            running.iter().filter(|to| **to != writer).map(|to| (*to, between_ns[&(writer, *to)])).collect();
+            members.iter().filter(|to| **to != writer).map(|to| (*to, between_ns[&(writer, *to)])).collect();
         commit_path((n, f), &others, Timers::DEFAULT.echo_margin_ns, |from, to| between_ns.get(&(from, to)).copied())
             .ok_or(NoEstimate::Fails)
     }
@@ -248,15 +249,46 @@ impl Model {
         Duration::from_nanos(path.network_ns) + self.proposal.flush * flushes + PROCESSING
     }
 
-    fn store_time(&self, writer: ReplicaId, running: &[ReplicaId]) -> Result<Duration, NoEstimate> {
+    /// The median time of a large write, if a small one takes `small`.
+    fn large_time(
+        &self,
+        writer: ReplicaId,
+        running: &[ReplicaId],
+        small: Result<Duration, NoEstimate>,
+    ) -> Result<Duration, NoEstimate> {
+        if small == Err(NoEstimate::Fails) {
+            return small;
+        }
+        let flushes = self.proposal.flush * CHUNK_FLUSHES;
         let mut times = [Duration::ZERO; LATENCY_SAMPLES];
         for (sample, time) in times.iter_mut().enumerate() {
-            for holder in self.holders(writer, sample, running)?.into_iter().filter(|holder| *holder != writer) {
-                *time = (self.round_trip(writer, holder)? + PROCESSING).max(*time);
+            let holders = self.holders(writer, sample, running)?;
+            let (small, mut farthest) = (small?, None);
+            for holder in holders.iter().filter(|holder| **holder != writer) {
+                farthest = farthest.max(Some(self.round_trip(writer, *holder)?));
             }
+            *time = match farthest {
+                // The holders are the quorum, and each stores the body before it votes.
+                Some(round_trip) if holders.contains(&writer) && self.is_in_flight(running, round_trip) => {
+                    flushes + PROCESSING + self.commit_time(&self.path_among(writer, &holders)?)
+                }
+                Some(round_trip) => round_trip + flushes + PROCESSING + small,
+                None => flushes + small,
+            };
         }
         times.sort_unstable();
-        Ok(times[LATENCY_SAMPLES / 2] + self.proposal.flush * CHUNK_FLUSHES)
+        Ok(times[LATENCY_SAMPLES / 2])
+    }
+
+    /// Whether a holder proposes its write while the body is on its way to holders that are up to `round_trip` away.
+    fn is_in_flight(&self, running: &[ReplicaId], round_trip: Duration) -> bool {
+        let sites = &self.holders.sites;
+        self.proposal.logic >= LOGIC_WITH_BODIES_IN_FLIGHT
+            && self.layout.is_none()
+            && sites.any_majority_suffices(sites.copies(&self.proposal.rule))
+            && sites.holders().iter().all(|holder| running.contains(holder))
+            && round_trip >= in_flight::ROUND_TRIP_MIN
+            && in_flight::is_timely(round_trip + self.proposal.flush * CHUNK_FLUSHES + PROCESSING, round_trip)
     }
 
     /// The holder of each copy or fragment of a sample body.

@@ -15,7 +15,7 @@ use super::holders::{Candidate, MemberPlan};
 use crate::config::Engine;
 
 /// Between nearer members the proposal would save nothing, since it waits for the local copy.
-const ROUND_TRIP_MIN: Duration = Duration::from_millis(10);
+pub(crate) const ROUND_TRIP_MIN: Duration = Duration::from_millis(10);
 
 /// Gets a chunk and its holders once the local copy is durable, if a command may name the chunk from then on.
 pub(super) type Offer = watch::Sender<Option<(Chunk, Vec<ReplicaId>)>>;
@@ -46,6 +46,6 @@ impl Blobs {
 }
 
 /// Whether a copy that usually takes `write_time`, including the response, is durable well before the deadline.
-fn is_timely(write_time: Duration, round_trip: Duration) -> bool {
+pub(crate) fn is_timely(write_time: Duration, round_trip: Duration) -> bool {
     write_time.saturating_sub(round_trip / 2) <= Duration::from_nanos(BODY_WAIT_NS) * 3 / 4
 }

@@ -19,7 +19,7 @@ mod hedging;
 mod histories;
 mod hit_rates;
 pub(crate) mod holders;
-mod in_flight;
+pub(crate) mod in_flight;
 pub(crate) mod metadata;
 mod moved;
 pub(crate) mod observed;
