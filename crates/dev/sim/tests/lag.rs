@@ -102,6 +102,13 @@ fn under_overload_a_somewhat_slower_member_may_fall_further_behind_but_not_witho
 }
 
 #[test]
+fn the_end_of_an_overload_excludes_no_member_that_was_within_its_limit() {
+    let mut scene = LagScene::new(1, (3, 1), (8_000, 4_000), None).unwrap();
+    scene.run(6, 12_000).and_then(|()| scene.run(30, 0)).unwrap();
+    assert_eq!((scene.onsets, scene.exclusions), (0, 0));
+}
+
+#[test]
 fn repeated_bursts_do_not_make_a_member_flap() {
     let onsets = [None, Some(LagMutant::ReturnsAtOnce)].map(|mutant| {
         let mut scene = narrow((3, 1), mutant);

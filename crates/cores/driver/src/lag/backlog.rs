@@ -18,6 +18,8 @@ pub(super) struct Backlog {
     /// In rising order.
     marks: VecDeque<Mark>,
     heard_ns: u64,
+    /// The newest position of an overloaded writer, until it is reached. Later records wait behind it, even after the load has ended.
+    overloaded: Option<Place>,
 }
 
 struct Mark {
@@ -32,6 +34,7 @@ impl Backlog {
         // The time of an outage, or of a pause of this process, says nothing about how quickly records arrive.
         if self.is_silent(now_ns, silence_ns_max) {
             self.marks.clear();
+            self.overloaded = None;
         }
         self.heard_ns = now_ns;
         if self.marks.back().is_some_and(|newest| newest.place >= place) {
@@ -40,7 +43,10 @@ impl Backlog {
         if self.marks.len() == MARKS_MAX {
             self.thin();
         }
-        self.marks.push_back(Mark { place, at_ns: now_ns, is_overloaded });
+        if is_overloaded {
+            self.overloaded = Some(place);
+        }
+        self.marks.push_back(Mark { place, at_ns: now_ns, is_overloaded: self.overloaded.is_some() });
     }
 
     /// Forgets the positions that have been reached.
@@ -48,6 +54,7 @@ impl Backlog {
         while self.marks.front().is_some_and(|mark| is_reached(mark.place)) {
             self.marks.pop_front();
         }
+        self.overloaded = self.overloaded.filter(|place| !is_reached(*place));
     }
 
     /// The age of the oldest position at the last announcement. It does not grow while the writer is silent.
@@ -93,6 +100,20 @@ mod tests {
         assert_eq!(backlog.age_ns(), 86_399 * SECOND);
         backlog.advance(|(_, position)| position <= 43_200);
         assert!((41_500..43_200).contains(&(backlog.age_ns() / SECOND)), "{}", backlog.age_ns());
+    }
+
+    #[test]
+    fn an_overload_excuses_the_records_that_queue_behind_it_and_no_later_ones() {
+        let mut backlog = Backlog::default();
+        let announce = |backlog: &mut Backlog, second: u64| {
+            backlog.announce(second * SECOND, (Epoch(1), second), second == 1, 5 * SECOND);
+        };
+        (1..=8).for_each(|second| announce(&mut backlog, second));
+        backlog.advance(|(_, position)| position <= 1);
+        assert_eq!((backlog.age_ns(), backlog.blamed_ns()), (6 * SECOND, 2 * SECOND));
+        (9..=15).for_each(|second| announce(&mut backlog, second));
+        backlog.advance(|(_, position)| position <= 8);
+        assert_eq!(backlog.blamed_ns(), 6 * SECOND);
     }
 
     #[test]
