@@ -1,12 +1,16 @@
 //! Entry points for the fuzz targets in `fuzz/`. Each takes any bytes, and panics only if a parser breaks one of its invariants.
 
 use access::{Action, CallerFacts, ConditionValues, Observed, Policy, PolicyQuery};
+use bytes::Bytes;
 use http::request::Parts;
-use s3s::dto::Metadata;
+use s3s::dto::{Metadata, ReplicationConfiguration};
 use s3wire::body::parse_in_steps;
+use s3wire::request::xml;
+use types::replication::Configuration;
 
 use crate::accepted::headers::check_one;
 use crate::form::FormPolicy;
+use crate::replication::{configuration_of, describe};
 use crate::simple::{SimpleRequest, user_metadata};
 
 /// What a parser has read from a GET, HEAD or PUT of an object.
@@ -76,6 +80,20 @@ pub fn form(bytes: &[u8]) {
     let _ = parse_in_steps(&String::from_utf8_lossy(body), body, bytes.len());
 }
 
+/// Normalizes bytes as a request document, and parses them as replication rules. The rules that GetBucketReplication
+/// returns must mean the same when they are stored again.
+pub fn document(bytes: &[u8]) {
+    let Some(stored) = replication_rules(bytes) else { return };
+    let rules = stored.rules.iter().cloned().map(describe).collect();
+    let again = configuration_of(ReplicationConfiguration { role: stored.role.clone(), rules });
+    assert_eq!(again.ok(), Some(stored));
+}
+
+fn replication_rules(bytes: &[u8]) -> Option<Configuration> {
+    let normal = xml::normalize(&Bytes::copy_from_slice(bytes)).ok()?;
+    configuration_of(access::documents::read(&normal).ok()?).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -89,6 +107,7 @@ mod tests {
     const FORM_POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[{"a":"\$"},["eq","$key","k"],["content-length-range",1,2],]}"#;
     const FORM: &str = "\u{3}--xx\r\nContent-Disposition: form-data; name=\"key\"\r\n\r\nk\r\n--xx\r\n\
         Content-Disposition: form-data; name=file; filename=\"a\\\"b\"\r\n\r\nda\r\n--xta\r\n--xx--\r\n";
+    const RULES: &str = include_str!("../../../../fuzz/seeds/xml_document/replication");
 
     /// A valid input with a few bytes replaced, removed or repeated.
     fn mutated(valid: &'static str) -> impl Strategy<Value = Vec<u8>> {
@@ -111,6 +130,7 @@ mod tests {
         assert!(super::Policy::read(BUCKET_POLICY, "bkt").is_ok());
         assert!(super::FormPolicy::parse(FORM_POLICY.as_bytes()).is_ok());
         assert!(super::parse_in_steps("multipart/form-data; boundary=xx", &FORM.as_bytes()[1..], 7).is_ok());
+        assert!(super::replication_rules(RULES.as_bytes()).is_some());
     }
 
     proptest! {
@@ -122,6 +142,11 @@ mod tests {
         #[test]
         fn the_form_parser_keeps_its_invariants(bytes in prop_oneof![mutated(FORM), any::<Vec<u8>>()]) {
             super::form(&bytes);
+        }
+
+        #[test]
+        fn replication_rules_read_back_the_same(bytes in prop_oneof![mutated(RULES), any::<Vec<u8>>()]) {
+            super::document(&bytes);
         }
     }
 }

@@ -101,7 +101,7 @@ impl S3Api {
     }
 }
 
-fn configuration_of(given: ReplicationConfiguration) -> S3Result<Configuration> {
+pub(crate) fn configuration_of(given: ReplicationConfiguration) -> S3Result<Configuration> {
     let mut rules = given.rules.into_iter().map(rule_of).collect::<S3Result<Vec<Rule>>>()?;
     let mut ids = HashSet::new();
     if let Some(rule) = rules.iter().find(|rule| !rule.id.is_empty() && !ids.insert(rule.id.clone())) {
@@ -201,7 +201,7 @@ fn is_enabled(status: &str) -> S3Result<bool> {
     }
 }
 
-fn describe(rule: Rule) -> ReplicationRule {
+pub(crate) fn describe(rule: Rule) -> ReplicationRule {
     let status = |is_on: bool| if is_on { "Enabled" } else { "Disabled" }.to_owned();
     let prefix = Some(rule.prefix.clone()).filter(|prefix| !prefix.is_empty() || rule.names_empty_prefix);
     let mut filter = ReplicationRuleFilter::default();

@@ -25,4 +25,6 @@ pub use private_ca::{CA_FILE, CaError, PrivateCa, PrivateCaConfig};
 pub use process_metrics::Certificates;
 pub use proxies::{ProxyError, TrustedProxies};
 pub use response::{metrics_response, plain_response};
+#[doc(hidden)]
+pub use spelling::fuzz_head;
 pub use tls::{Tls, TlsConfig};

@@ -191,6 +191,23 @@ fn line_end(text: &[u8], at: usize) -> usize {
     text.len() - rest.len() + rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len())
 }
 
+/// The entry point of the fuzz target `response_head`. Clients choose many of the values in a head, so for any bytes only the
+/// case of names may change, and nothing after the head.
+pub fn fuzz_head(bytes: &[u8]) {
+    let mut corrected = bytes.to_vec();
+    let len = correct(&mut corrected);
+    assert!(corrected.eq_ignore_ascii_case(bytes), "more than the case has changed");
+    assert_eq!(corrected[len..], bytes[len..], "the body has changed");
+    let mut at = 0;
+    for line in bytes.split(|byte| *byte == b'\n') {
+        let end = at + line.len();
+        assert_eq!(line_end(bytes, at), end);
+        let name_len = line.iter().position(|byte| *byte == b':').unwrap_or_default();
+        assert_eq!(corrected[at + name_len..end], line[name_len..], "a value has changed");
+        at = end + 1;
+    }
+}
+
 /// A name with its colon: as hyper writes it, and as given.
 const fn both_cases<const LEN: usize>(name: &str) -> ([u8; LEN], [u8; LEN]) {
     let mut spelled = [b':'; LEN];
@@ -269,6 +286,11 @@ mod tests {
                 assert_eq!(exchange(requests.clone(), capacity).await, expected, "{requests:?} through {capacity}");
             }
         }
+    }
+
+    #[test]
+    fn only_names_change_wherever_a_head_is_cut() {
+        (0..=BODY.len()).for_each(|len| fuzz_head(&BODY.repeat(2).as_bytes()[len..2 * len]));
     }
 
     #[test]

@@ -1,11 +1,15 @@
 //! The door for fuzzing: arbitrary bytes in the place of what a peer sends.
 
-use std::pin::pin;
-#[cfg(test)]
-use std::task::Poll;
-use std::task::{Context, Waker};
+use std::io::{self, IoSliceMut};
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
+use quinn::udp::{RecvMeta, Transmit};
+use quinn::{AsyncUdpSocket, UdpPoller};
 
 #[cfg(test)]
 use super::frame::{self, Kind};
@@ -13,8 +17,10 @@ use super::frame::{FrameError, Header, Reader, SEAL_LEN, Source};
 use super::greeting::{Hello, Welcome};
 use super::identity::{JoinAnswer, JoinRequest, Token};
 use super::keying::{Message, Seal, Terms};
+use super::port_check;
 use super::probe::Datagram;
 use super::relay::{self, Body, Envelope, Reassembly};
+use super::udp_check::{self, LARGE_LEN, SMALL_LEN, UdpChecks};
 use crate::routing::Announcement;
 
 /// Bytes in memory as a stream that ends.
@@ -87,6 +93,56 @@ pub fn fuzz_routing(bytes: &[u8]) {
     {
         read(datagram);
         rest = tail;
+    }
+}
+
+/// Reads `bytes` as the messages of port checks, which anyone can send. The first byte also serves as the kind of a datagram
+/// with a valid start. Responses must go to the sender's address, and must not be longer than the request. Never panics.
+pub fn fuzz_checks(bytes: &[u8]) {
+    const NONCE: u64 = 7;
+    let Some((&kind, rest)) = bytes.split_first() else { return };
+    let mut datagrams = vec![bytes.to_vec()];
+    for len in [SMALL_LEN, SMALL_LEN + rest.len(), LARGE_LEN] {
+        let mut datagram = udp_check::encode(kind, NONCE, SMALL_LEN);
+        datagram.extend_from_slice(rest);
+        datagram.resize(len, 0);
+        datagrams.push(datagram);
+    }
+    let (sent, sender) = (Arc::new(Sent::default()), SocketAddr::from(([192, 0, 2, 1], 4000)));
+    let checks = UdpChecks::new(sent.clone());
+    let _running = checks.begin(sender);
+    for datagram in datagrams {
+        let len = datagram.len();
+        checks.receive(&datagram, &RecvMeta { addr: sender, len, stride: len, ecn: None, dst_ip: None });
+        let responses = std::mem::take(&mut *sent.0.lock());
+        assert!(responses.iter().all(|(to, _)| to.ip() == sender.ip()), "a response went to a third party");
+        assert!(responses.iter().map(|(_, len)| *len).sum::<usize>() <= len, "the responses amplify the request");
+        let is_accepted = port_check::called_address(&datagram, NONCE).is_some();
+        assert!(!(is_accepted && port_check::is_response(&datagram, NONCE)), "a datagram has two meanings");
+    }
+    assert!(!port_check::is_tcp_greeting(bytes) || bytes.len() == port_check::tcp_greeting().len());
+}
+
+/// A socket that only records the destination and the length of each datagram.
+#[derive(Debug, Default)]
+struct Sent(Mutex<Vec<(SocketAddr, usize)>>);
+
+impl AsyncUdpSocket for Sent {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        unreachable!("checks never wait for the socket")
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        self.0.lock().push((transmit.destination, transmit.contents.len()));
+        Ok(())
+    }
+
+    fn poll_recv(&self, _: &mut Context<'_>, _: &mut [IoSliceMut<'_>], _: &mut [RecvMeta]) -> Poll<io::Result<usize>> {
+        Poll::Pending
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -184,6 +240,11 @@ mod tests {
         fn any_envelope_is_read_without_panic(kind in 0_u8..7, rest in proptest::collection::vec(0_u8..4, 0..80)) {
             fuzz_routing(&rest);
             fuzz_routing(&[&[2, kind], &rest[..]].concat());
+        }
+
+        #[test]
+        fn no_check_is_amplified_or_redirected(kind in 0_u8..6, rest in proptest::collection::vec(any::<u8>(), 0..20)) {
+            fuzz_checks(&[&[kind], &rest[..]].concat());
         }
 
         #[test]

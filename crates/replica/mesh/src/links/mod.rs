@@ -74,7 +74,7 @@ pub use conflict_report::{Conflict, ForeignCall};
 pub use endpoint::{BindError, Endpoint};
 pub use event::{Event, Events, Received};
 #[doc(hidden)]
-pub use fuzz::{fuzz_frames, fuzz_routing};
+pub use fuzz::{fuzz_checks, fuzz_frames, fuzz_routing};
 pub use link::Link;
 pub use link_state::{DownReason, SendError};
 pub use peers::PeerStatus;
