@@ -122,6 +122,8 @@ impl Pass {
 /// Counts what a check reads, and holds it to `repair.rate` unless somebody waits.
 struct Meter<'a> {
     group: &'a Group,
+    /// The number of the state's directory when the check began.
+    state: u32,
     limit: RateLimit,
     bytes: u64,
     /// The bytes that the limit has counted.
@@ -130,7 +132,13 @@ struct Meter<'a> {
 
 impl<'a> Meter<'a> {
     fn new(group: &'a Group) -> Self {
-        Self { group, limit: RateLimit::new(Some(group.host.config.storage.rate)), bytes: 0, charged: 0 }
+        let limit = RateLimit::new(Some(group.host.config.storage.rate));
+        Self { group, state: group.state.folder().number(), limit, bytes: 0, charged: 0 }
+    }
+
+    /// A check keeps a replaced state open. An erasure waits for that state's removal, and so does the space of deleted bodies.
+    fn is_awaited(&self) -> bool {
+        self.group.state.folder().number() != self.state || self.group.blobs.health.metadata.lock().is_urgent
     }
 
     /// Returns whether to continue.
@@ -138,11 +146,35 @@ impl<'a> Meter<'a> {
         self.bytes += len;
         if self.bytes - self.charged >= 1 << 20 {
             let due = self.limit.charge(self.bytes - std::mem::replace(&mut self.charged, self.bytes));
-            let is_paced = || !self.group.blobs.health.metadata.lock().is_urgent && self.group.host.advance().is_ok();
+            let is_paced = || !self.is_awaited() && self.group.host.advance().is_ok();
             while Instant::now() < due && is_paced() {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
         self.group.host.advance().is_ok()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use store::state::State as _;
+    use testkit::wait::until;
+
+    use super::Meter;
+    use crate::jobs::rewrite::{all_rows, rewrite};
+    use crate::{Node, NodeConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_check_that_keeps_a_replaced_state_open_is_not_paced() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        until(async || node.group().state.stored().applied().unwrap().is_some()).await;
+        let meter = Meter::new(node.group());
+        assert!(!meter.is_awaited());
+        rewrite(node.group(), all_rows).await.unwrap();
+        assert!(meter.is_awaited());
+        assert!(!Meter::new(node.group()).is_awaited());
+        node.shutdown().await;
     }
 }
