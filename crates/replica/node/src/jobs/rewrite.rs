@@ -265,11 +265,13 @@ pub(super) async fn wipe_packs(group: &Arc<Group>) -> Result<(), RewriteError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use store::state::{FjallOptions, FjallState};
+    use store::state::{FjallOptions, FjallState, State as _};
     use testkit::wait::until;
     use types::state::{StateRead as _, Table, Write};
 
-    use super::{Batch, RewriteError, remove_others, start_removal};
+    use super::{Batch, RewriteError, all_rows, remove_others, rewrite, start_removal};
+    use crate::group::handle::Group;
+    use crate::replica::seal::CopyView;
     use crate::{Node, NodeConfig};
 
     #[tokio::test(flavor = "multi_thread")]
@@ -293,6 +295,20 @@ mod tests {
         batch.len = usize::MAX / 2;
         assert!(matches!(batch.flush(), Err(RewriteError::NoSpace(_))));
         assert_eq!(copy.get(Table::Bodies, b"key").unwrap(), None);
+        node.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_copy_from_before_the_switch_to_packs_is_made_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        let group = node.group();
+        until(async || group.state.stored().applied().unwrap().is_some()).await;
+        group.state.stored().enable_packs().unwrap();
+        let without_packs = |_: &Group, from: &CopyView, _: &FjallState| Ok::<_, RewriteError>(from.marker.cut);
+        assert!(matches!(rewrite(group, without_packs).await, Err(RewriteError::NotReplaced)));
+        rewrite(group, all_rows).await.unwrap();
+        assert!(group.state.stored().has_packs());
         node.shutdown().await;
     }
 

@@ -231,6 +231,10 @@ impl Sealing {
 
     /// The copy is the stored state, after a crash too.
     fn exchange(&mut self, state: Arc<FjallState>, folder: &StateFolder) -> Result<bool, StopReason> {
+        // The cluster was upgraded during the copy. An unsealed command may link to a packed body, which the copy has as a row.
+        if self.group.state.stored().has_packs() && !state.has_packs() {
+            return Ok(false);
+        }
         match self.sealer.complete_copy(&state) {
             Ok(true) => {}
             Ok(false) => return Ok(false),
