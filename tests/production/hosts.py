@@ -156,6 +156,10 @@ class Shell:
         assert last if fails else not failed, f"the last command above exited with {last}, and the last that failed with {failed}"
         return output
 
+    def close(self) -> None:
+        """A host cannot finish its shutdown while a shell from outside is open."""
+        self.process.communicate()
+
     def attempt(self, commands: str) -> tuple[int, int, str]:
         """Returns the exit code of the last command, that of the last that failed, and the output."""
         assert self.process.stdin and self.process.stdout

@@ -142,6 +142,7 @@ def reboot_each_host(team: Team) -> Change:
     for name in team.members:
         team.wait_for(f"entangle cluster maintenance begin {name}")
         site = team.site(name)
+        team.deployment.shells[name].close()
         site.run("systemctl", "poweroff", "--no-block", check=False)
         site.process.wait(120)
         site.cut_power()

@@ -59,6 +59,10 @@ async fn one_command_starts_a_copy_and_one_checks_it() {
     assert!(succeeds(&place, &node, &add(&store, "")).out.contains("Deletions are not passed on"));
     assert_eq!(run(&place, &node, &add(&store, "")).code, 2);
     assert_eq!(await_copy(&place, &node, is_idle)["objects"], 1);
+    let elsewhere =
+        add(&store, " --replace").replace("/photos --", "/public --").replace("s3://photos", "s3://photos/public/");
+    let elsewhere = run(&place, &node, &elsewhere);
+    assert!(elsewhere.code == 2 && elsewhere.err.contains("select other objects"), "{elsewhere:?}");
     for (command, text) in
         [("status", "up to date"), ("target list", "arn:aws:s3:::photos"), ("target test photos", "written")]
     {

@@ -120,6 +120,15 @@ async fn add(remote: &Remote, args: &ReplicationAddArgs) -> anyhow::Result<Repor
             let advice = "add --replace to change it and its rule, or --name for a second copy";
             return Err(Failure::usage(format!("the target {name} exists, at {address}; {advice}")).into());
         }
+        // The target changes before the rule does, so the new store would get what the present rules select.
+        Some(target) if target.address != args.url.trim_end_matches('/') && rules.select_other_keys(&name, prefix) => {
+            return Err(Failure::usage(format!(
+                "the target {name} is at {}, and its rules select other objects than this command, which would reach the new \
+                 address too; run `entangle replication remove s3://{bucket} --target {name}` first",
+                target.address
+            ))
+            .into());
+        }
         _ => {}
     }
     let change = ReplicationChange::AddTarget(Box::new(new));

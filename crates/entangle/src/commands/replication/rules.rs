@@ -59,6 +59,14 @@ impl Rules {
         self.rules.insert(position, parent("Rule", children));
     }
 
+    /// Whether the target has a rule other than the one that [`Rules::set`] would replace, or that rule has another prefix.
+    pub(super) fn select_other_keys(&self, name: &str, prefix: &str) -> bool {
+        self.rules.iter().filter(|rule| target_of(rule) == name).any(|rule| {
+            let selected = rule.child("Filter").unwrap_or(rule).value("Prefix").unwrap_or_default();
+            rule.value("ID") != Some(name) || selected != prefix
+        })
+    }
+
     /// Removes the rules for one target or for all, and returns the names of those targets.
     pub(super) fn remove(&mut self, target: Option<&str>) -> Vec<String> {
         let removed = self.rules.extract_if(.., |rule| target.is_none_or(|target| target_of(rule) == target));
