@@ -53,11 +53,11 @@ def allowance(change: Change, seen: Experience, seconds: float, members: int) ->
     """A few times what the step and the applications have changed, and what the members do while idle. No term grows with the stored data."""
     applications = members * (seen.written_bytes + seen.calls * 2000) + seen.read_bytes
     idle = round(members * seconds * 50_000)
-    # A start reads a member's journals, and a journal prepares its segments of 64 MiB ahead of time.
+    # A journal prepares its segments of 64 MiB ahead of time.
     journals = members * 70 * MB
     return Work(
         sent=2 * (change.moved + applications) + idle,
-        read=3 * (change.moved + change.rewritten + change.scanned + applications) + idle + journals,
+        read=3 * (change.moved + change.rewritten + change.scanned + applications) + idle + journals + change.starts * 400 * MB,
         written=5 * (change.moved + change.rewritten + applications) + idle + journals,
     )
 

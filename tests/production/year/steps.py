@@ -33,6 +33,8 @@ class Change(NamedTuple):
     rewritten: int = 0
     # Only read.
     scanned: int = 0
+    # How often a node with data starts. It then reads its journals, whose size has a limit.
+    starts: int = 0
 
 
 def rows(team: Team) -> int:
@@ -109,7 +111,7 @@ def upgrade(team: Team) -> Change:
     team.run(finish)
     team.run("install -m 644 /usr/share/entangle/haproxy.cfg /etc/haproxy/ && systemctl reload haproxy")
     team.wait_for("entangle status --check >/dev/null")
-    return Change(rewritten=3 * state(team))
+    return Change(rewritten=3 * state(team), starts=3)
 
 
 def adopt_cluster_file(team: Team) -> Change:
@@ -150,7 +152,7 @@ def reboot_each_host(team: Team) -> Change:
         team.boot(name)
         team.wait_for(f"curl --fail --silent --max-time 10 https://{name}.example.org:9600/readyz")
         team.wait_for(f"entangle cluster maintenance end {name}")
-    return Change()
+    return Change(starts=3)
 
 
 def site_is_down(team: Team) -> Change:
@@ -164,7 +166,7 @@ def site_is_down(team: Team) -> Change:
     time.sleep(max(0, ends - time.monotonic()))
     team.expect_problem(f"{name} is unreachable", tolerates=0)
     team.boot(name)
-    return Change(moved + (held if team.size.outage_s > 600 else 0), scanned=rows(team))
+    return Change(moved + (held if team.size.outage_s > 600 else 0), scanned=rows(team), starts=1)
 
 
 def disk_is_lost(team: Team) -> Change:
@@ -214,7 +216,7 @@ def disk_is_added(team: Team) -> Change:
     team.run(f"entangle disk add {path} --node {name}")
 
     def stored() -> int:
-        return next(disk["stored_bytes"] for disk in team.health(name)["disks"] if disk["path"] == path)
+        return next(disk["stored_bytes"] or 0 for disk in team.health(name)["disks"] if disk["path"] == path)
 
     until("the new disk has a part of the bodies", lambda: stored() > held // 6, team.size.patience_s, 2)
     return Change(rewritten=held // 3, scanned=rows(team))
