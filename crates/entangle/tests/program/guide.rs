@@ -46,11 +46,13 @@ fn run(page: &str) -> String {
 
 /// Runs the blocks of a page in a Bash without options, as a reader does, up to the first that ends with a failure.
 fn follow(page: &str, obstacle: Option<&str>) -> String {
-    let guide = std::fs::read_to_string(format!("../../docs/{page}")).unwrap();
+    let text = std::fs::read_to_string(format!("../../docs/{page}")).unwrap();
+    // The later sections of the guide to groups assume other clusters, which `tests/manual` sets up.
+    let guide = text.split("\n## Sharded buckets\n").next().unwrap();
     // The guide's ports are fixed, so it gets a loopback address that no other process or test uses.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let network = if obstacle.is_some() { 0xc0 } else { 0x80 };
-    let script = shell_blocks(&guide).replace("127.0.0.1", &format!("127.{}.{b}.{c}", a | network));
+    let script = shell_blocks(guide).replace("127.0.0.1", &format!("127.{}.{b}.{c}", a | network));
 
     let place = Place::new();
     if let Some(name) = obstacle {
