@@ -104,7 +104,7 @@ test("uploads 100 MiB in parts, downloads it and verifies its receipt", async ()
   await expect(row("Upload complete")).toContainText("Verified");
   const receipt = await download(page.getByRole("button", { name: /^Receipt/ }));
   await visit(page, "proofs");
-  const policy = await download(button("Policy"));
+  const policy = await download(button("Trust file"));
   expect(await cluster.run("receipt", "verify", receipt.path, "--policy", policy.path)).toMatchObject({
     verified: true,
     key: "large.bin",

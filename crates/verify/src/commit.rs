@@ -98,7 +98,7 @@ pub enum CommitError {
     #[error("a journal record is malformed, or of a version or kind that is not known to this build")]
     Layout,
     /// A replica whose key the policy does not have.
-    #[error("the policy does not know replica {0}")]
+    #[error("the trust file does not know replica {0}")]
     Replica(u32),
     /// A batch head whose signature does not hold.
     #[error("the journal signature of replica {0} is invalid")]

@@ -59,10 +59,10 @@ struct Group {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PolicyError {
     /// More than [`POLICY_LEN_MAX`] bytes.
-    #[error("policy of {0} bytes is over the limit of {POLICY_LEN_MAX}")]
+    #[error("trust file of {0} bytes is over the limit of {POLICY_LEN_MAX}")]
     TooLong(usize),
     /// Not UTF-8, or a control character other than tab and newline.
-    #[error("the policy is not plain UTF-8 text")]
+    #[error("the trust file is not plain UTF-8 text")]
     Characters,
     /// A line that is none of `log`, `witness`, `group`, `quorum`, or has too few or too many words.
     #[error("line {0}: not a log, witness, group or quorum line")]
@@ -86,7 +86,7 @@ pub enum PolicyError {
     #[error("line {0}: more than {POLICY_ITEMS_MAX} of a kind")]
     TooMany(usize),
     /// No quorum line, or more than one.
-    #[error("a policy has exactly one quorum line")]
+    #[error("a trust file has exactly one quorum line")]
     Quorum,
     /// Not an origin that a log of Entangle may have.
     #[error("the origin cannot be the name of a key, or begins as other signed messages do")]
@@ -103,10 +103,10 @@ pub enum CheckError {
     #[error(transparent)]
     Signature(#[from] SignatureError),
     /// No known log has signed it.
-    #[error("no log of the policy has signed this checkpoint of {0}")]
+    #[error("no log of the trust file has signed this checkpoint of {0}")]
     Log(String),
     /// Too few known nodes or witnesses have signed it: these have.
-    #[error("the quorum of the policy is not reached: signed by {}", listed(.0))]
+    #[error("the quorum of the trust file is not reached: signed by {}", listed(.0))]
     Quorum(Vec<String>),
 }
 

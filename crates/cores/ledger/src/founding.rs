@@ -16,7 +16,7 @@ use crate::side::SideRecord;
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
     /// The trusted policy is not that of the root.
-    #[error("the policy is not that of an epoch of the root group")]
+    #[error("the trust file is not that of an epoch of the root group")]
     NotRoot,
     /// The receipt does not hold.
     #[error(transparent)]
@@ -25,7 +25,7 @@ pub enum FoundingError {
     #[error("the receipt is not that of the group's founding")]
     OtherEntry,
     /// The founder makes no policy.
-    #[error("the founder does not form a valid policy: {0}")]
+    #[error("the founder does not form a valid trust file: {0}")]
     Policy(#[from] PolicyError),
 }
 

@@ -44,10 +44,10 @@ pub enum HandoverError {
     #[error("section {0} has the wrong content: expected an epoch, then its members, under one checkpoint")]
     Misplaced(usize),
     /// The policy that is trusted names no epoch, or another log.
-    #[error("the policy is not that of an epoch of this log")]
+    #[error("the trust file is not that of an epoch of this log")]
     Foreign,
     /// It leads back, or nowhere.
-    #[error("it is of epoch {0}, which is not later than that of the policy")]
+    #[error("it is of epoch {0}, which is not later than that of the trust file")]
     Old(Epoch),
     /// A member without a key, or with two.
     #[error("it shows no key of replica {0}, or a different one than is known")]
@@ -56,7 +56,7 @@ pub enum HandoverError {
     #[error("too few members of epoch {0} have signed it")]
     Quorum(Epoch),
     /// The members make no policy.
-    #[error("its members do not form a valid policy: {0}")]
+    #[error("its members do not form a valid trust file: {0}")]
     Policy(#[from] PolicyError),
 }
 

@@ -79,7 +79,10 @@ impl PlaceFile {
     pub fn to_text(&self) -> String {
         let order = Section::new(ORDER_KEY, format!("{}\n", self.order.to_hex()));
         let proofs = self.proofs.iter().map(|proof| Section::new(LOG_PROOF, proof.to_string()));
-        FORM.write("Verify with: entangle receipt verify FILE --policy POLICY", [order].into_iter().chain(proofs))
+        FORM.write(
+            "Verify with: entangle receipt verify FILE --trust-file TRUST_FILE",
+            [order].into_iter().chain(proofs),
+        )
     }
 
     /// Checks the proofs, and tells what they show.

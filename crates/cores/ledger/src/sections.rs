@@ -126,7 +126,7 @@ impl Form {
     pub(crate) fn write_receipts(&self, receipts: &[Receipt]) -> Result<String, ReceiptError> {
         let sections = receipts.iter().map(|receipt| Ok(Section::of_bytes(RECEIPT, &receipt.to_bytes()?)));
         let sections: Vec<Section> = sections.collect::<Result<_, ReceiptError>>()?;
-        Ok(self.write("Verify with: entangle receipt verify FILE --policy POLICY", sections))
+        Ok(self.write("Verify with: entangle receipt verify FILE --trust-file TRUST_FILE", sections))
     }
 
     /// The inverse of [`Form::read`], with a comment that says what to do with the text.

@@ -414,8 +414,8 @@ fn refusal(status: u16, answer: &[u8]) -> ExchangeError {
 
 fn advice(status: u16) -> &'static str {
     match status {
-        403 => "; give it the current policy of this cluster (`entangle ledger trust-file`)",
-        404 => "; give it the policy of this cluster (`entangle ledger trust-file`), and check the URL",
+        403 => "; give it the current trust file of this cluster (`entangle ledger trust-file`)",
+        404 => "; give it the trust file of this cluster (`entangle ledger trust-file`), and check the URL",
         _ => "",
     }
 }

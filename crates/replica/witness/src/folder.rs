@@ -53,7 +53,7 @@ pub enum FolderError {
     Name(String),
     /// The policy of a log cannot be read.
     #[error(
-        "{path} is not a policy: {reason}; put the policy of a log there (`entangle ledger trust-file --out {path}`)"
+        "{path} is not a trust file: {reason}; put that of a log there (`entangle ledger trust-file --out {path}`)"
     )]
     Policy {
         /// The file.

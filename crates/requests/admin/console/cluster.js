@@ -405,7 +405,7 @@ export function problemsOf(status) {
       add(
         "warn",
         `The witness ${witness.name} does not cosign`,
-        `Check it and its policy file: ${witness.trouble}`,
+        `Check it and its trust file: ${witness.trouble}`,
         "#entanglewitnessnotcosigning",
       );
   }

@@ -89,7 +89,7 @@ pub enum PartError {
     #[error(transparent)]
     Signature(#[from] SignatureError),
     /// No key of the policy has signed it.
-    #[error("no signer in the policy has signed it")]
+    #[error("no signer in the trust file has signed it")]
     Unsigned,
     /// An entry or a record is not under the head that was signed.
     #[error("it refers to something that the signed checkpoint does not cover")]
@@ -166,7 +166,10 @@ impl Evidence {
     /// The text form.
     #[must_use]
     pub fn to_text(&self) -> String {
-        FORM.write("Verify with: entangle receipt verify FILE --policy POLICY", self.parts.iter().map(Part::to_section))
+        FORM.write(
+            "Verify with: entangle receipt verify FILE --trust-file TRUST_FILE",
+            self.parts.iter().map(Part::to_section),
+        )
     }
 
     /// Who is convicted, at least one, each named once.

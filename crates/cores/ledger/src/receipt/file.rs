@@ -48,7 +48,7 @@ pub enum FileError {
     #[error(transparent)]
     Receipt(#[from] ReceiptError),
     /// The policy is malformed.
-    #[error("the policy in the file is malformed: {0}")]
+    #[error("the trust file inside it is malformed: {0}")]
     Policy(#[from] PolicyError),
 }
 
@@ -119,10 +119,10 @@ struct Text<'a> {
 
 impl fmt::Display for Text<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{HEADER}\n# Verify with: entangle receipt verify FILE --policy POLICY\n\n{}", RECEIPT.0)?;
+        writeln!(f, "{HEADER}\n# Verify with: entangle receipt verify FILE --trust-file TRUST_FILE\n\n{}", RECEIPT.0)?;
         writeln!(f, "{}{}", Wrapped(self.encoded), RECEIPT.1)?;
         let Some(policy) = self.policy else { return Ok(()) };
-        writeln!(f, "\n# The policy of the node that gave this receipt. It proves nothing about itself:")?;
+        writeln!(f, "\n# The trust file of the node that gave this receipt. It proves nothing about itself:")?;
         writeln!(f, "# use it only if you compared it with one that you have from elsewhere.")?;
         writeln!(f, "{}\n{policy}{}", POLICY.0, POLICY.1)
     }

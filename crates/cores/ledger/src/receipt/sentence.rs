@@ -11,7 +11,7 @@ use super::{Level, Verified};
 use ::verify::note::hex;
 
 /// Said of a commit receipt whose vouchers are not those of the quorum.
-const FEWER: &str = ", which is fewer than the quorum of the policy";
+const FEWER: &str = ", which is fewer than the quorum of the trust file";
 
 impl Verified {
     /// One sentence: what was written, by whom it is vouched for, and where it stands in the log.

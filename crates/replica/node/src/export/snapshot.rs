@@ -200,9 +200,9 @@ impl Snapshot {
         }
         let own = Policy::from_bytes(self.policy.as_bytes()).map_err(unverified)?;
         let accepted = trusted.unwrap_or(&own).check(self.checkpoint.as_bytes()).map_err(|error| match error {
-            CheckError::Quorum(_) if trusted.is_some() => {
-                unverified(format!("{error}; if the members have changed, use the policy from the time of the backup"))
-            }
+            CheckError::Quorum(_) if trusted.is_some() => unverified(format!(
+                "{error}; if the members have changed, use the trust file from the time of the backup"
+            )),
             _ => unverified(error),
         })?;
         let signed = accepted.checkpoint;

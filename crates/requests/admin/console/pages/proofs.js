@@ -23,7 +23,7 @@ export function proofsPage({ session, signal }) {
       "div",
       "columns",
       card(
-        { title: "Ledger head", actions: [save("Policy", "policy"), save("Checkpoint", "checkpoint")] },
+        { title: "Ledger head", actions: [save("Trust file", "policy"), save("Checkpoint", "checkpoint")] },
         live(signal, 2000, () => head(signal)),
       ),
       card({ title: "Verify a receipt" }, verifier()),
@@ -88,9 +88,9 @@ function verifier() {
   const fields = [
     labelled("Receipt file", h("input", { type: "file", name: "receipt", required: true })),
     labelled(
-      "Policy file (optional)",
+      "Trust file (optional)",
       h("input", { type: "file", name: "policy" }),
-      "The keys that you trust. The default is the cluster’s current policy.",
+      "The keys that you trust. The default is the cluster’s current trust file.",
     ),
   ];
   const submit = form(fields, submitButton("Verify"), async (_, data) => {
@@ -99,7 +99,7 @@ function verifier() {
       await readFile(data.get("receipt")),
       (await readFile(data.get("policy"))) || undefined,
     );
-    const advice = "A receipt from before a change of members needs the policy of its time.";
+    const advice = "A receipt from before a change of members needs the trust file of its time.";
     fill(
       result,
       verdict.verified
@@ -113,7 +113,7 @@ function verifier() {
 /** @param {FormDataEntryValue | null} file */
 async function readFile(file) {
   if (!(file instanceof File)) return "";
-  if (file.size > FILE_BYTES_MAX) throw new ApiError(400, "", `${file.name} is too large to be a receipt or a policy.`);
+  if (file.size > FILE_BYTES_MAX) throw new ApiError(400, "", `${file.name} is too large to be a receipt or a trust file.`);
   const bytes = new Uint8Array(await file.arrayBuffer());
   // PowerShell saves text as UTF-16.
   return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf-16le" : "utf-8").decode(bytes);
