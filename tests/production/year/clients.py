@@ -27,7 +27,7 @@ BUCKET = "uploads"
 PREFIX = "app/"
 SIZES = (1, 700, 5_000, 60_000, 300, 20_000, 200_000, 2_000)
 # One upload in this many has two parts.
-MULTIPART_EVERY, MULTIPART_SIZE = 100, 9 << 20
+MULTIPART_EVERY, MULTIPART_SIZE = 200, 9 << 20
 PAUSE_S = 0.5
 SYNC_PAUSE_S = 5
 

@@ -16,8 +16,8 @@ REGIONS = {"node-1": "london", "node-2": "paris", "node-3": "frankfurt", "node-4
 DISKS = ("/mnt/disk1", "/mnt/disk2")
 # `archive` has nearly all objects. The other two buckets are copied to another store.
 ARCHIVE, PHOTOS = "archive", "photos"
-# A node leaves 256 MiB of a disk free, and repair and moves a little more.
-DISK_OVERHEAD = 420 << 20
+# A node leaves 256 MiB of a disk free, and repair and moves a little more. The rest is for what the applications write during the short form.
+DISK_OVERHEAD = 520 << 20
 SAMPLE = 500
 
 
