@@ -111,6 +111,29 @@ async fn repair_leaves_space_for_clients_and_status_warns_beforehand() {
 }
 
 #[tokio::test]
+async fn a_recoding_that_waits_for_space_is_reported_and_resumes() {
+    let cluster = start(3, &[("ENTANGLE_REPAIR_INTERVAL", "1s")]).await;
+    let (client, bucket) = (cluster.client(1), format!("s3://{CHUNK_BUCKET}"));
+    eventually(async || client.put_object(CHUNK_BUCKET, "old", large()).await).await;
+    cluster.leave_free(1, 48 * MIB);
+    eventually(async || {
+        let free = client.api().status().await.unwrap().space.disk_free;
+        ensure(free < RECIPE.reserve_len + 64 * MIB, free)
+    })
+    .await;
+    cluster.run(1, &["bucket", "placement", &bucket, "--members", "--code", "2+1"]).unwrap();
+    await_status(&cluster, "repair lacks the space to carry out a placement on n1").await;
+
+    cluster.leave_free(1, 512 * MIB);
+    await_status(&cluster, "Cluster healthy; can lose 1 member").await;
+    eventually(async || {
+        let report = json(&cluster, "status")["status"]["health"]["repair"].take();
+        ensure(report["moving"] == 0 && report["shard_bytes"].as_u64() > Some(0), report)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_rollback_stops_earlier_than_clients() {
     let cluster = start(1, &[]).await;
     let (client, bucket) = (cluster.client(1), format!("s3://{STATE_BUCKET}"));

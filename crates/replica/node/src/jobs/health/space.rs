@@ -70,17 +70,19 @@ pub(super) fn of_vault(vault: &Handle, scope: &str) -> Option<Problem> {
     (!vault.takes_writes() && vault.trouble().is_none()).then(|| runbooks::FAILING_VAULT.problem(Degraded, text))
 }
 
-/// While objects lack redundancy, names the members at which repair has stopped although they take writes.
+/// While objects lack redundancy or are moving, names the members at which repair has stopped although they take writes.
 pub(super) fn of_repair(facts: &Facts) -> Option<Problem> {
-    if facts.report.under_replicated == 0 {
-        return None;
-    }
-    let is_stopped = |pulse: &Pulse| pulse.takes_writes() && !fits_large_write(pulse.free_for(Class::Repair));
+    let (class, work) = match (facts.report.under_replicated, facts.report.moving) {
+        (0, 0) => return None,
+        (0, _) => (Class::Move, "carry out a placement"),
+        _ => (Class::Repair, "restore redundancy"),
+    };
+    let is_stopped = |pulse: &Pulse| pulse.takes_writes() && !fits_large_write(pulse.free_for(class));
     let stopped =
         facts.pulses.iter().filter(|(member, pulse)| facts.membership.is_holder(**member) && is_stopped(pulse));
     let names: Vec<String> = stopped.map(|(member, _)| facts.label(*member)).collect();
     let text = format!(
-        "repair lacks the space to restore redundancy on {}, where the rest is kept for clients (add space, or delete objects)",
+        "repair lacks the space to {work} on {}, where the rest is kept for clients (add space, or delete objects)",
         names.join(", ")
     );
     (!names.is_empty()).then(|| runbooks::FULL_CLUSTER.problem(Degraded, text))
