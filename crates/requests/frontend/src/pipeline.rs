@@ -107,7 +107,7 @@ impl PipelineService {
         let cors_request = pipeline.cors.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
         (context.delegate, context.groups) = (head.extensions.remove(), groups);
-        context.forwarded_for = head.extensions.get::<Arrived>().map_or(Duration::ZERO, |arrived| arrived.0.elapsed());
+        context.forwarded_for = Arrived::elapsed(&head.extensions);
         let started = context.arrived;
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head, source));
         if logged.is_some() {
@@ -212,6 +212,7 @@ impl Pipeline {
         let (started, in_flight) = (Instant::now(), self.metrics.request_started());
         let mut context = RequestContext::new(self.ids.draw(), Arc::default());
         context.groups = groups;
+        context.forwarded_for = Arrived::elapsed(&head.extensions);
         let logged = self.access_log.as_ref().map(|log| log.begin(&head, peer_of(&head.extensions)));
         if logged.is_some() {
             context.enable_logging();

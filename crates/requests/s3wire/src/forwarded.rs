@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use http::{HeaderName, HeaderValue};
+use http::{Extensions, HeaderName, HeaderValue};
 
 use crate::delegation::Offer;
 
@@ -27,6 +27,21 @@ pub struct DataOnlyToken;
 /// When a request reached the first gateway or node. It is among the extensions of a forwarded write.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrived(pub Instant);
+
+impl Arrived {
+    /// The arrival of a request that has been delayed for so long.
+    #[must_use]
+    pub fn ago(delay: Duration) -> Self {
+        let now = Instant::now();
+        Self(now.checked_sub(delay).unwrap_or(now))
+    }
+
+    /// For how long the request with these extensions has been on its way; zero if it has no date.
+    #[must_use]
+    pub fn elapsed(extensions: &Extensions) -> Duration {
+        extensions.get::<Self>().map_or(Duration::ZERO, |arrived| arrived.0.elapsed())
+    }
+}
 
 /// What a gateway knows of a request and the member does not. It is among the extensions of a forwarded request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -214,10 +214,14 @@ impl Groups {
 
     /// Starts a gateway with a token of this node. The token's ID is in the gateway's document.
     fn gateway(&self, node: &str) -> Serving {
+        self.gateway_with(node, &[])
+    }
+
+    fn gateway_with(&self, node: &str, flags: &[&str]) -> Serving {
         let issued = self.place.run(&["--json", "cluster", "token", "--data", node, "--gateway"]).json();
         fs::write(self.place.path("gateway-token"), issued["token"].as_str().unwrap()).unwrap();
         let mut command = self.place.command(&["--json", "gateway", "--join", "@gateway-token"]);
-        command.args(["--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
+        command.args(["--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0"]).args(flags);
         Serving::spawn(command, self.place.path("gateway.log"))
     }
 }

@@ -1,6 +1,7 @@
 //! S3 and native requests that reach a node of another group than the one that holds their objects.
 
 mod copies;
+mod delays;
 mod endpoint;
 mod erasure;
 pub(crate) mod events;
