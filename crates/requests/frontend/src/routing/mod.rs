@@ -34,7 +34,7 @@ use hyper::body::Incoming;
 use s3s::{Body, S3Error, S3Result, s3_error};
 use s3wire::body::RequestBody;
 use s3wire::error;
-use s3wire::forwarded::Forwarded;
+use s3wire::forwarded::{Arrived, Forwarded};
 use s3wire::groups::{self, CALLER, Hint, INTERNAL_PREFIX, MISROUTED, Origin, ROUTE, WEBSITE};
 use serving::Peer;
 use tokio::sync::Semaphore;
@@ -163,10 +163,15 @@ impl Router {
         arrival.is_visit = head.headers.contains_key(WEBSITE);
         let (method, uri, cors) = (head.method.clone(), head.uri.clone(), self.pipeline.0.cors.note(&head));
         let refuse = |error, unread| self.refuse(error, (&method, &uri, &cors), unread, &arrival);
+        let delay = Arrived::elapsed(&head.extensions);
         let plan = match self.plan(&head, &mut body, &arrival).await {
             Ok(plan) => plan,
             Err(error) => return refuse(error, Some(Request::from_parts(head, body))),
         };
+        // The plan may have waited for the client's body, which does not delay a write. Every attempt to find its group does.
+        if !method.is_safe() {
+            head.extensions.insert(Arrived::ago(delay));
+        }
         let (mut request, started) = (Request::from_parts(head, body), Instant::now());
         for number in 0_u32.. {
             // A node that was sent here tries again by itself, and may know of a newer route.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use serde_json::json;
 use testkit::wait::{eventually, until};
 
 use super::{call_with, request};
@@ -48,4 +50,22 @@ async fn a_bulk_deletion_that_waits_at_a_gateway_deletes_nothing_newer_in_any_sh
     for key in &keys {
         assert_eq!(member.read_object("wide", key, 9).await.unwrap(), "new");
     }
+}
+
+#[tokio::test]
+async fn a_transaction_that_its_client_sends_slowly_through_a_gateway_is_not_delayed() {
+    let cluster = two_shards().await;
+    let gateway = cluster.gateway("root-1");
+    let (member, behind) = (cluster.client("root-1"), client(gateway.endpoint(), Some(cluster.credentials())));
+    eventually(async || behind.put_object("wide", "key", "first").await).await;
+    let document = json!({ "operations": [{ "put": { "bucket": "wide", "key": "key", "text": "slow" } }] });
+    let document = Bytes::from(document.to_string());
+    let head = request("POST /_entangle/v1/txn", &[("content-type", "application/json")]);
+    let mut upload = behind.upload(head, document.len() as u64).await.unwrap();
+    assert!(upload.write(document.slice(..1)).await.unwrap());
+    tokio::time::sleep(DELAY).await;
+    member.put_object("wide", "key", "quick").await.unwrap();
+    assert!(upload.write(document.slice(1..)).await.unwrap());
+    upload.finish().await.unwrap();
+    assert_eq!(member.read_object("wide", "key", 9).await.unwrap(), "slow");
 }
