@@ -39,7 +39,7 @@ pub use key::{BODY_KEY_LEN, body_key};
 pub use moves::{Gate, Holding, Incoming, KeptCopy, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
-pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
+pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, Restored, UploadRow};
 pub use recovery::Freshness;
 pub(crate) use recovery::{Heard, RecoveryRow, StampRow};
 pub use schedule::{KitRecord, RunRecord, ScheduleRow, TaskState};

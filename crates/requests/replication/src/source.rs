@@ -13,6 +13,7 @@ use node::memory::{Reservation, Transfer};
 use node::{CachedObject, Node, WriteError};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use types::Timestamp;
+use types::command::Versioning;
 use types::limits::{CHUNK_LEN, INLINE_BODY_LEN_MAX};
 use types::replication::Configuration;
 
@@ -119,14 +120,28 @@ impl Source {
             return Ok(Wanted::Nothing);
         }
         row.admits(Some(key)).map_err(|_| not_served())?;
-        let passes_marker = || self.rules.rule_for(&target.name, key, &[]).is_some_and(|rule| rule.delete_markers);
         Ok(match object {
             Some(object) if self.selects(&object) => Wanted::Object(object),
             Some(object) if !object.row.marker => Wanted::Unselected,
-            Some(marker) if passes_marker() => Wanted::Gone(Some(marker)),
+            Some(marker) if self.passes_marker(key) => Wanted::Gone(Some(marker)),
             None if basis.deletions => Wanted::Gone(None),
             _ => Wanted::Kept,
         })
+    }
+
+    /// Whether every way to delete the key also deletes it in the copy.
+    pub(crate) fn passes_deletions(&self, key: &str) -> Result<bool, Failure> {
+        Ok(self.pair.basis.deletions && (self.passes_marker(key) || self.bucket()?.versioning == Versioning::Off))
+    }
+
+    /// Whether a rollback shows this version already, and has yet to store it.
+    pub(crate) fn is_pending(&self, shown: &CachedObject) -> Result<bool, Failure> {
+        let bucket = &self.pair.bucket;
+        if self.bucket()?.base().is_none_or(|base| base.source != *bucket) {
+            return Ok(false);
+        }
+        let stored = self.node.read_rows(|rows| query::stored_object(rows, bucket, &shown.key, None))?;
+        Ok(stored.is_none_or(|stored| stored.order != shown.row.order))
     }
 
     /// The version that was `seen`, in the form whose bytes can be read. A client's later version will do as well, or a key that
@@ -178,6 +193,10 @@ impl Source {
     /// Fails unless the group still serves the same keys of the bucket.
     pub(crate) fn expect_unchanged(&self) -> Result<(), Failure> {
         self.bucket()?.admits(None).map_err(|_| not_served())
+    }
+
+    fn passes_marker(&self, key: &str) -> bool {
+        self.rules.rule_for(&self.pair.target.name, key, &[]).is_some_and(|rule| rule.delete_markers)
     }
 
     fn selects(&self, object: &CachedObject) -> bool {

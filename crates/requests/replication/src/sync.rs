@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use catalog::rows::ObjectRow;
+use catalog::rows::{ObjectRow, Restored};
 use node::CachedObject;
 use types::OrderKey;
 use types::command::Versioning;
@@ -11,7 +11,7 @@ use types::replication::Authority;
 
 use crate::compare::{self, Difference, Evidence};
 use crate::failure::{Failure, Kind};
-use crate::source::{Source, Wanted};
+use crate::source::{Source, Wanted, superseded};
 use crate::store::{Head, Remote, Store};
 use crate::upload;
 
@@ -21,6 +21,7 @@ pub(crate) const CHANGED_KEY: &str = "the store would change this key, and write
 const NEWER: &str = "the copy's object is newer than the source's";
 const ONLY_THERE: &str = "only the copy has it";
 const LOST: &str = "only the copy has it, and it was written after the restored state";
+const ROLLED_BACK: &str = "the source's object was restored from history, and the copy's may be a later version";
 const IMPORTED: &str = "it was imported from the copy's bucket, and has changed there since";
 
 /// A bucket and its copy.
@@ -47,6 +48,8 @@ pub(crate) struct Cause {
     pub(crate) is_search: bool,
     /// The key is listed as held when the job begins.
     pub(crate) is_held: bool,
+    /// The copy's object is held, or may yet turn out to be.
+    pub(crate) may_be_held: bool,
 }
 
 impl Cause {
@@ -59,6 +62,7 @@ impl Cause {
             is_indirect: false,
             is_search: false,
             is_held: false,
+            may_be_held: false,
         }
     }
 
@@ -77,6 +81,7 @@ impl Cause {
             is_indirect: (self.is_indirect || later.is_indirect) && !is_direct(self) && !is_direct(later),
             is_search: self.is_search || later.is_search,
             is_held: false,
+            may_be_held: self.may_be_held || later.may_be_held,
         }
     }
 }
@@ -131,6 +136,7 @@ impl Link {
 
     async fn put(&self, object: &CachedObject, cause: Cause) -> Result<Synced, Failure> {
         let (source, remote, row) = (&*self.source, &self.remote, &object.row);
+        let is_pending = source.is_pending(object)?;
         if !self.keeps_key(&object.key, row.len == 0).await? {
             return Err(Failure::new(Kind::Refused, CHANGED_KEY));
         }
@@ -146,11 +152,17 @@ impl Link {
                 upload::send(source, remote, object).await.map(Synced::Sent)
             };
         };
-        let authority = if self.may_be_uncovered(row, cause)? { Authority::Careful } else { cause.authority };
+        let is_spared = self.may_be_uncovered(row, cause)? || self.may_replace_last_copy(object, cause)?;
+        let authority = if is_spared { Authority::Careful } else { cause.authority };
         let is_cheap =
             cause.written.is_some() && authority > Authority::Careful && !is_imported && row.len <= RESENT_LEN_MAX;
         let evidence = if is_cheap { Evidence::ETag } else { Evidence::ETagOrBytes };
-        let obstacle = obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms);
+        // The time of a restored version does not say how old its contents are.
+        let obstacle = if authority == Authority::Careful && row.restored.is_some() {
+            Some(ROLLED_BACK)
+        } else {
+            obstacle(authority, is_from_there, Some(row.modified_ms()), copy.modified_ms)
+        };
         let has_same_bytes = match compare::has_same_bytes(source, remote, (object, &copy), evidence).await {
             // An archived object cannot be downloaded, but it can be replaced.
             Err(failure) if failure.kind == Kind::Refused && obstacle.is_none() => false,
@@ -165,6 +177,8 @@ impl Link {
         };
         let Some(difference) = difference else { return Ok(Synced::Unchanged) };
         match (difference, obstacle) {
+            // Only the version that the rollback will store says whether the bucket has kept the copy's object.
+            _ if is_pending => Err(superseded()),
             (Difference::Tags, obstacle)
                 if obstacle.is_none() || cause.sets_tags || cause.authority > Authority::Careful =>
             {
@@ -212,6 +226,14 @@ impl Link {
                         && node.bucket(&pair.bucket)?.is_some_and(|it| it.versioning != Versioning::Off)
                 }
             })
+    }
+
+    /// Whether a restored version would replace an object that the bucket no longer has, not even in the undo snapshot.
+    fn may_replace_last_copy(&self, object: &CachedObject, cause: Cause) -> Result<bool, Failure> {
+        let Some(restored) = object.row.restored.filter(|_| cause.authority == Authority::Normal) else {
+            return Ok(false);
+        };
+        Ok(cause.may_be_held || (restored == Restored::OverNothing && !self.source.passes_deletions(&object.key)?))
     }
 
     /// The times, as a store shows them, whose writes the last restore or rescue has lost.

@@ -125,6 +125,7 @@ fn assemble(
         attributes: upload.attributes.clone(),
         encrypted: chosen.iter().all(|(_, part)| part.sealed_key.is_some()),
         sealed_key: None,
+        restored: None,
     })
 }
 

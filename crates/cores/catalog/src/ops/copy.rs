@@ -77,6 +77,7 @@ pub(crate) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
         metadata: op.metadata.clone().unwrap_or_else(|| source.metadata.clone()),
         null_below: None,
         attributes,
+        restored: None,
         ..content
     };
     fact::of_content(fact, &row);

@@ -47,6 +47,7 @@ pub(crate) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
         attributes,
         encrypted: op.sealed_key.is_some(),
         sealed_key: op.sealed_key.clone(),
+        restored: None,
     };
     import::admit(&mut run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
     let (written, versioning) = (written(&bucket, &row), import::versioning(&bucket, &row));

@@ -297,6 +297,7 @@ mod tests {
             attributes: Attributes::default(),
             encrypted: false,
             sealed_key: None,
+            restored: None,
         }
     }
 

@@ -73,6 +73,21 @@ pub struct ObjectRow {
     /// What they are encrypted with; of an object of parts, each part has its own.
     #[n(13)]
     pub sealed_key: Option<SealedKey>,
+    /// Present if its contents are older than its order key. From cluster version 9 on.
+    #[n(14)]
+    pub restored: Option<Restored>,
+}
+
+/// Where a rollback, the restore of a snapshot or the detaching of a fork has written a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Restored {
+    /// In place of an object.
+    #[n(0)]
+    OverObject,
+    /// Under a key that had no object.
+    #[n(1)]
+    OverNothing,
 }
 
 impl ObjectRow {
@@ -248,5 +263,6 @@ pub(crate) fn marker(order: OrderKey) -> ObjectRow {
         attributes: Attributes::default(),
         encrypted: false,
         sealed_key: None,
+        restored: None,
     }
 }

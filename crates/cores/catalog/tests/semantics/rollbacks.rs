@@ -1,7 +1,7 @@
 //! What a rollback does to versions, ACLs and locks, and what reads and the ledger show of it.
 
 use catalog::query::{self, ListVersions};
-use catalog::rows::ObjectRow;
+use catalog::rows::{ObjectRow, Restored};
 use types::Op;
 use types::attributes::{CannedAcl, ObjectChange};
 use types::command::VersionSelector;
@@ -34,6 +34,23 @@ fn the_version_null_survives_unless_the_rollback_began_before_the_upgrade() {
         world.logic = 7;
         finish(&mut world);
         assert_eq!(read(&world), ["second", null]);
+    }
+}
+
+#[test]
+fn a_restored_version_says_what_it_replaced_from_cluster_version_9_on() {
+    for (logic, change, expected) in [
+        (8, put("key", "new"), None),
+        (9, put("key", "new"), Some(Restored::OverObject)),
+        (9, delete(BUCKET, "key", None), Some(Restored::OverNothing)),
+    ] {
+        let mut world = World { logic, ..World::new() };
+        for op in [put("key", "old"), create("v1"), change] {
+            world.run(op);
+        }
+        taken(&mut world, roll_back("v1"));
+        finish(&mut world);
+        assert_eq!(current(&world).restored, expected);
     }
 }
 

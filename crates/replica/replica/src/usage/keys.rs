@@ -164,6 +164,7 @@ mod tests {
             attributes: Attributes { kms, ..Attributes::default() },
             encrypted: true,
             sealed_key: None,
+            restored: None,
         };
         encode(&[ROW_VERSION], &row).to_vec()
     }

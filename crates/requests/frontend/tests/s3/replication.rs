@@ -1,5 +1,7 @@
 //! Copies of a bucket in a second node. `tests/replication` has those in other stores, and the product test those under faults.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use testkit::wait::{ensure, eventually, until};
 use tokio_util::task::AbortOnDropHandle;
@@ -8,6 +10,7 @@ use crate::client::{Answer, Client};
 use crate::customer_keys::{OBJECT, keyed};
 use crate::principals::{add_key, native, parse};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
+use crate::snapshots;
 
 const STATUS: &str = "x-amz-replication-status";
 const ALL: &str = "<Filter/><DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>";
@@ -241,6 +244,46 @@ async fn a_deleted_object_that_is_copied_back_is_not_sent_again() {
     client.put("/bkt/k").header("x-amz-copy-source", "bkt/saved").send().await.expect_status(200);
     drain(&client).await;
     assert_eq!(theirs.get("/bkt?versions&prefix=k").send().await.elements("Key"), ["k"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_replaces_in_the_copy_only_what_its_undo_snapshot_has() {
+    let ((server, client), (store, theirs)) = (Server::with_bucket().await, Server::with_bucket().await);
+    add_store(&client, &store, json!({})).await.expect_status(200);
+    set_rules(&client, &[ALL]).await.expect_status(200);
+    let _sending = send(&server);
+    for key in ["changed", "deleted", "same"] {
+        put(&client, key, "first").await;
+    }
+    snapshots::snapshot(&client, "v1").await;
+    put(&client, "deleted", "between").await;
+    snapshots::snapshot(&client, "v2").await;
+    for key in ["changed", "deleted"] {
+        put(&client, key, "later").await;
+    }
+    drain(&client).await;
+    for path in ["/bkt/deleted", "/bkt/same"] {
+        client.delete(path).send().await.expect_status(204);
+    }
+    // A comparison replaces only an object that is a second older than its source.
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+
+    // The second rollback finds an object under the held key.
+    for name in ["v1", "v2"] {
+        let rollback = json!({ "rollback": { "at": { "snapshot": name } } });
+        snapshots::change(&client, "bkt", rollback).await.expect_status(200);
+        await_copy(&client, |copy| copy["lag_ms"] == 0).await;
+        drain(&client).await;
+        assert_eq!([text(&theirs, "changed").await, text(&theirs, "deleted").await], ["first", "later"]);
+    }
+    change(&client, json!({ "resync": { "bucket": "bkt" } })).await.expect_status(200);
+    let copy = await_copy(&client, |copy| copy["compared"].is_null() && copy["lag_ms"] == 0).await;
+    assert_eq!((&copy["held"], &copy["problems"][0]["key"]), (&json!(1), &json!("deleted")));
+    assert_eq!(text(&theirs, "deleted").await, "later");
+
+    change(&client, json!({ "resync": { "bucket": "bkt", "overwrite": true } })).await.expect_status(200);
+    await_copy(&client, |copy| copy["compared"].is_null() && copy["held"] == 0).await;
+    assert_eq!(text(&theirs, "deleted").await, "between");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

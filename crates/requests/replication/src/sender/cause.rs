@@ -36,6 +36,8 @@ pub(super) fn of(change: &Change, basis: &Basis, has_same_name: bool) -> Option<
         is_new: change.kind == ChangeKind::Create && change.operation != FactKind::Copy,
         sets_tags,
         is_indirect: change.is_expiry || change.is_import || sets_tags,
+        // A deletion that is not passed on can leave the last copy of a version there.
+        may_be_held: authority == Authority::Careful && change.kind != ChangeKind::Create,
         ..Cause::of(authority)
     })
 }

@@ -158,7 +158,9 @@ impl Tracker {
         let is_searching =
             self.progress.comparison.as_ref().is_some_and(|it| it.authority == Authority::Careful) && !self.was_empty;
         let (key, cause) = self.backlog.start()?;
-        if cause.is_indirect && (is_searching || self.problems.may_hold(&key)) {
+        let may_hold = is_searching || self.problems.may_hold(&key);
+        cause.may_be_held |= may_hold;
+        if cause.is_indirect && may_hold {
             cause.authority = Authority::Careful;
         }
         cause.is_held = self.problems.holds(&key);

@@ -12,9 +12,10 @@ use types::{OrderKey, Refusal};
 use super::timeline;
 use crate::context::{Run, Stop, bucket_row, fact, record, versions};
 use crate::history::{self, Needs};
+use crate::logic::LOGIC_WITH_REPLICATION;
 use crate::ops::{copy, object, unsettled};
 use crate::query::{self, Name, Rewrite};
-use crate::rows::{BodyAt, BucketRow, MarkRow, ObjectRow, Row, key};
+use crate::rows::{BodyAt, BucketRow, MarkRow, ObjectRow, Restored, Row, key};
 
 /// A command takes no further key once it has changed this many rows. One key can add 40,000.
 const ROWS_MAX: usize = COMMAND_ROWS_MAX / 2;
@@ -191,7 +192,10 @@ impl<'a> Copier<'a> {
         }
         let body = copy::share(&mut run.draft, &old, told.order)?;
         let attributes = unsettled::restored_attributes(self.row, &old, run.timestamp)?;
-        let new = ObjectRow { order: told.order, body, attributes, ..old };
+        let had_object = current.as_ref().is_some_and(|row| !row.marker);
+        let restored = if had_object { Restored::OverObject } else { Restored::OverNothing };
+        let restored = (run.command.logic >= LOGIC_WITH_REPLICATION).then_some(restored);
+        let new = ObjectRow { order: told.order, body, attributes, restored, ..old };
         self.progress.written += 1;
         versions::write(&mut run.draft, name, self.row.versioning, current, new)
     }

@@ -33,6 +33,7 @@ fn rows(letters: &str) -> Vec<ObjectRow> {
         attributes: Attributes::default(),
         encrypted: false,
         sealed_key: None,
+        restored: None,
     };
     letters.bytes().zip(1..).map(row).collect()
 }
