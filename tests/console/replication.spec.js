@@ -218,6 +218,7 @@ test("a replacement copies no more than the form says, and no more than before",
   await openForm("mixed");
   await dialog().getByText("More settings", { exact: true }).click();
   await dialog().getByLabel("Replace a target").check();
+  await submit(page, "Start", fields("photos-second"), "To change its address");
   await submit(page, "Start", fields("mixed-copy"), "has the prefix “public/”");
   expect(await rules("mixed")).toBe(before);
 

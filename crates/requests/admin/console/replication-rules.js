@@ -62,6 +62,14 @@ export async function expectNoWider(bucket, target, prefix) {
  * @param {string} bucket
  * @param {string} target
  */
+export async function hasRules(bucket, target) {
+  return (await read(bucket)).rules.some((rule) => isFor(rule, target));
+}
+
+/**
+ * @param {string} bucket
+ * @param {string} target
+ */
 export async function removeRules(bucket, target) {
   const { role, rules } = await read(bucket);
   await write(bucket, role, rules.filter((rule) => !isFor(rule, target)).map(serialize));

@@ -108,6 +108,7 @@ async fn add(remote: &Remote, args: &ReplicationAddArgs) -> anyhow::Result<Repor
     let mut rules = Rules::read(remote, bucket).await?;
     let existing =
         remote.request(|api| api.replication()).await?.into_inner().targets.into_iter().find(|it| it.name == name);
+    let selects_more = rules.select_other_keys(&name, prefix, args.delete_markers, args.kms);
     match &existing {
         Some(target) if target.buckets != [bucket] => {
             return Err(Failure::usage(format!(
@@ -121,10 +122,10 @@ async fn add(remote: &Remote, args: &ReplicationAddArgs) -> anyhow::Result<Repor
             return Err(Failure::usage(format!("the target {name} exists, at {address}; {advice}")).into());
         }
         // The target changes before the rule does, so the new store would get what the present rules select.
-        Some(target) if target.address != args.url.trim_end_matches('/') && rules.select_other_keys(&name, prefix) => {
+        Some(target) if target.address != args.url.trim_end_matches('/') && selects_more => {
             return Err(Failure::usage(format!(
-                "the target {name} is at {}, and its rules select other objects than this command, which would reach the new \
-                 address too; run `entangle replication remove s3://{bucket} --target {name}` first",
+                "the target {name} is at {}, and its rules select other objects or delete markers than this command, which would \
+                 reach the new address too; run `entangle replication remove s3://{bucket} --target {name}` first",
                 target.address
             ))
             .into());

@@ -59,11 +59,21 @@ impl Rules {
         self.rules.insert(position, parent("Rule", children));
     }
 
-    /// Whether the target has a rule other than the one that [`Rules::set`] would replace, or that rule has another prefix.
-    pub(super) fn select_other_keys(&self, name: &str, prefix: &str) -> bool {
+    /// Whether the target has a rule other than the one that [`Rules::set`] would replace, or that rule passes on anything that the
+    /// new one would not.
+    pub(super) fn select_other_keys(&self, name: &str, prefix: &str, delete_markers: bool, kms: bool) -> bool {
+        let is_enabled = |setting: &Element| setting.value("Status") == Some("Enabled");
         self.rules.iter().filter(|rule| target_of(rule) == name).any(|rule| {
-            let selected = rule.child("Filter").unwrap_or(rule).value("Prefix").unwrap_or_default();
-            rule.value("ID") != Some(name) || selected != prefix
+            let filter = rule.child("Filter").unwrap_or(rule);
+            let selected = filter.child("And").unwrap_or(filter).value("Prefix").unwrap_or_default();
+            // S3's first form of a rule lacks the element, and always passes delete markers on.
+            let has_markers = rule.child("DeleteMarkerReplication").is_none_or(is_enabled);
+            let criteria = rule.child("SourceSelectionCriteria");
+            let has_kms = criteria.and_then(|it| it.child("SseKmsEncryptedObjects")).is_some_and(is_enabled);
+            rule.value("ID") != Some(name)
+                || !selected.starts_with(prefix)
+                || (has_markers && !delete_markers)
+                || (has_kms && !kms)
         })
     }
 
@@ -123,5 +133,20 @@ mod tests {
         let before = texts(&rules);
         rules.set("first", "", true, false);
         assert_eq!(texts(&rules), before);
+    }
+
+    #[test]
+    fn a_new_address_gets_nothing_that_the_new_rule_leaves_out() {
+        let mut rules = Rules { path: String::new(), role: String::new(), rules: Vec::new() };
+        rules.set("copy", "a/", true, true);
+        for (prefix, delete_markers, kms, is_refused) in [
+            ("a/", true, true, false),
+            ("", true, true, false),
+            ("a/b/", true, true, true),
+            ("a/", false, true, true),
+            ("a/", true, false, true),
+        ] {
+            assert_eq!(rules.select_other_keys("copy", prefix, delete_markers, kms), is_refused, "{prefix}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 import { ApiError, get, native } from "../api.js";
 import { ask, checkbox, field, labelled, select, textArea } from "../dialogs.js";
 import { h } from "../dom.js";
-import { expectNoWider, setRule } from "../replication-rules.js";
+import { expectNoWider, hasRules, setRule } from "../replication-rules.js";
 import { reload } from "../router.js";
 import { list, listBuckets } from "../s3.js";
 import { toast } from "../ui.js";
@@ -43,7 +43,7 @@ async function submit(value, data) {
   // Spaces around a prefix are part of it.
   const [bucket, prefix] = [value("bucket"), String(data.get("prefix"))];
   const [name, replace] = [value("name") || bucket.replaceAll(".", "-"), data.has("replace")];
-  const isNew = await expectUsable(name, bucket, replace);
+  const isNew = await expectUsable(name, bucket, replace, value("url"));
   // The form starts empty, so someone who only changes the key would otherwise copy the whole bucket.
   if (!isNew) await expectNoWider(bucket, name, prefix);
   const optional = (/** @type {string} */ field) => value(field) || undefined;
@@ -78,8 +78,9 @@ async function submit(value, data) {
  * @param {string} name
  * @param {string} bucket
  * @param {boolean} replace
+ * @param {string} url
  */
-async function expectUsable(name, bucket, replace) {
+async function expectUsable(name, bucket, replace, url) {
   /** @type {Replication} */
   const { targets } = await get("replication");
   const existing = targets.find((target) => target.name === name);
@@ -90,5 +91,8 @@ async function expectUsable(name, bucket, replace) {
     const advice = "Under “More settings”, replace it, or choose another name for a second copy.";
     throw new Error(`The target ${name} exists, at ${existing.address}. ${advice}`);
   }
+  // The target changes before the rule does, so the new store would get what the present rule selects.
+  if (existing.address !== url.replace(/\/$/, "") && (await hasRules(bucket, name)))
+    throw new Error(`The target ${name} is at ${existing.address}. To change its address, stop the copy first.`);
   return false;
 }
