@@ -17,7 +17,7 @@ const VERIFY_EVERY_S_DEFAULT: u64 = 30 * 86_400;
 const GRACE_MS_MIN: u64 = 15 * MINUTE_MS;
 /// The first and the longest pause after a failed backup.
 const BACKUP_RETRY_MS: (u64, u64) = (MINUTE_MS / 2, 60 * MINUTE_MS);
-/// The same for the other tasks, which read whole backups.
+/// The same for the other tasks, which read whole backups. A long run is followed by a longer pause.
 const READING_RETRY_MS: (u64, u64) = (5 * MINUTE_MS, 24 * 60 * MINUTE_MS);
 
 /// Why a task makes the cluster degraded.
@@ -67,7 +67,11 @@ pub fn next_ms(row: &ScheduleRow, task: Task) -> Option<u64> {
         ended_ms.unwrap_or(0).max(row.changed_ms)
     } else if let Some(ended_ms) = ended_ms.filter(|_| state.failures > 0) {
         let (first, longest) = if task == Task::Backup { BACKUP_RETRY_MS } else { READING_RETRY_MS };
-        ended_ms.saturating_add((first << (state.failures - 1).min(16)).min(longest).min(interval_ms))
+        // A backup reuses what a failed one has written. The other tasks would read terabytes again every day.
+        let wasted_ms = state.last.as_ref().filter(|_| task != Task::Backup).map_or(0, duration_ms);
+        let factor = 1_u64 << (state.failures - 1).min(16);
+        let pause_ms = (first * factor).min(longest).max(wasted_ms.saturating_mul(factor));
+        ended_ms.saturating_add(pause_ms.min(interval_ms))
     } else {
         regular_ms(row, task, interval_ms)
     })
@@ -171,6 +175,25 @@ mod tests {
         assert_eq!(due(&row, &[Task::Backup], SET_MS), None);
         row.backup.is_requested = true;
         assert_eq!(due(&row, &[Task::Backup], 0), Some(Task::Backup));
+    }
+
+    #[test]
+    fn a_task_that_starts_from_nothing_pauses_by_the_duration_of_its_failed_run() {
+        for (task, took_ms, failures, pause_ms) in [
+            (Task::Verification, 1000, 1, 5 * MINUTE_MS),
+            (Task::Verification, 1000, u32::MAX, DAY_MS),
+            (Task::Verification, 6 * HOUR_MS, 1, 6 * HOUR_MS),
+            (Task::Verification, 6 * HOUR_MS, 5, 4 * DAY_MS),
+            (Task::Verification, 6 * HOUR_MS, u32::MAX, 30 * DAY_MS),
+            (Task::Drill, 6 * HOUR_MS, 9, 7 * DAY_MS),
+            (Task::Backup, 6 * HOUR_MS, 1, 30_000),
+        ] {
+            let mut row = daily();
+            row.backup.last_success = Some(run(Task::Backup, 0, 0));
+            let state = row.task_mut(task);
+            (state.last, state.failures) = (Some(run(task, SET_MS - took_ms, SET_MS)), failures);
+            assert_eq!(next_ms(&row, task), Some(SET_MS + pause_ms), "{task:?} after {failures} failures");
+        }
     }
 
     #[test]
