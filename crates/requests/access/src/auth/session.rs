@@ -19,8 +19,8 @@ use crate::limits::SESSION_TOKEN_LEN_MAX;
 const VERSION: u8 = 1;
 /// How the access key ID of a scheduled backup begins. STS chooses the IDs of all other sessions, and begins them with `ASIA`.
 const BACKUP_KEY_PREFIX: &str = "BACKUP";
-/// Longer than any backup should take. One that does is resumed with new credentials.
-const BACKUP_SESSION_MS: u64 = 7 * 86_400_000;
+/// As long as the longest interval of a schedule. A verification does not resume, so one that outlasts its credentials never ends.
+const BACKUP_SESSION_MS: u64 = types::backups::INTERVAL_S_MAX * 1000;
 
 /// The access key ID, the secret key and the session token of one scheduled backup. They depend on no access key or role, and
 /// give no right except to the native routes that a backup reads.
