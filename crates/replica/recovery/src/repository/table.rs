@@ -22,8 +22,8 @@ use super::{RepositoryError, unverified};
 
 /// Segments in memory. One has 256 KiB on average.
 const CACHED_SEGMENTS: usize = 256;
-/// Bytes of the spool file. Further segments may be downloaded more than once.
-const SPOOL_LEN_MAX: u64 = 8 << 30;
+/// Bytes that the spool file may take whatever its disk has free.
+const SPOOL_LEN_GRANTED: u64 = 8 << 30;
 
 /// One table of a backup.
 pub(super) struct SegmentTable {
@@ -165,14 +165,36 @@ impl Spool {
     fn write(&self, blob: Reference, bytes: &[u8]) {
         let len = (bytes.len() + OVERHEAD_LEN) as u64;
         let offset = self.len.fetch_add(len, Ordering::Relaxed);
-        if offset + len <= SPOOL_LEN_MAX
+        if may_grow(offset + len, || self.free_len())
             && self.file.write_all_at(&self.key.cipher.seal(&Self::name(blob), bytes), offset).is_ok()
         {
             self.offsets.lock().insert(blob.digest, offset);
         }
     }
 
+    fn free_len(&self) -> u64 {
+        rustix::fs::fstatvfs(&self.file).map_or(0, |volume| volume.f_bavail.saturating_mul(volume.f_frsize))
+    }
+
     fn name(blob: Reference) -> String {
         format!("spool/{}", hex::encode(blob.digest))
+    }
+}
+
+/// Whether a spool may grow to `len` bytes. A segment that it lacks is downloaded again for almost every body in it, so a large
+/// spool takes up to half of the free space.
+fn may_grow(len: u64, free_len: impl FnOnce() -> u64) -> bool {
+    len <= SPOOL_LEN_GRANTED || len <= free_len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_spool_leaves_as_much_free_as_it_takes() {
+        assert!(may_grow(SPOOL_LEN_GRANTED, || 0));
+        assert!(may_grow(100 << 30, || 100 << 30));
+        assert!(!may_grow(100 << 30, || 99 << 30));
     }
 }
