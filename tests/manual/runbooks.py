@@ -167,6 +167,11 @@ def leaked_key(reader: Reader, machines: Machines) -> None:
     leaked, own = add_key(machines, "alice", "--admin"), machines.administrator()
     added = add_key(machines, "support", "--admin", f"--access-key={leaked[0]}", f"--secret-key={leaked[1]}")
     reader.run("ledger log", shows="support", wait=True)
+    reader.run("rotate-keys")
+    assert machines.json("backup", "schedule", "show")["suspended"]
+    key = machines.directory / "new-backup.key"
+    key.write_text(os.urandom(32).hex())
+    machines.retry("backup", "schedule", "set", "--to", machines.directory / "repository-2", "--shared-directory", "--every", "1d", "--key-file", key)
     reader.run("status --check", shows=HEALTHY, wait=True)
     for keys in (leaked, added, own):
         machines.s3("GET", "/photos/index.txt", keys=keys, status=403)

@@ -61,6 +61,11 @@ impl Api<'_> {
         self.call(native(Method::DELETE, "backup-schedule")).await
     }
 
+    /// Resumes a schedule that a key rotation has suspended, although former members know its key.
+    pub async fn keep_backup_key(self) -> Result<Parsed<Backups>, Error> {
+        self.call(native(Method::POST, "backup-schedule/keep-key")).await
+    }
+
     /// Makes a task due, and returns without waiting for it.
     pub async fn run_backup_task(self, task: Task) -> Result<Parsed<Backups>, Error> {
         self.send(Method::POST, "backup-schedule/run", &RunRequest { task }).await

@@ -283,6 +283,8 @@ def keys_are_rotated(team: Team) -> Change:
     team.applications.use(team.deployment.application_keys)
     for name in team.members:
         team.run(f"scp keys/credentials {name}.example.org:/var/lib/entangle/data-keys/")
+    # Nothing has leaked, so the team keeps its repository.
+    team.run("entangle backup schedule keep-key")
     team.run(check.splitlines()[0].partition(" &&")[0])
     # The backup reads all rows, and what was written since the last one.
     return Change(moved=team.stored(large=True) // 10, scanned=rows(team) + team.stored(large=True) // 5)

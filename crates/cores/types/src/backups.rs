@@ -210,6 +210,9 @@ pub enum ScheduleChange {
         #[n(1)]
         inputs: Vec<(String, String)>,
     },
+    /// Lets the backups resume under their present key after a rotation of the cluster's keys.
+    #[n(8)]
+    KeepKey,
 }
 
 impl From<ScheduleChange> for crate::Op {

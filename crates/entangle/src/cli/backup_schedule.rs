@@ -18,6 +18,8 @@ pub(crate) enum ScheduleCommand {
     Show(RemoteArgs),
     /// Start a backup now
     Run(ScheduleRunArgs),
+    /// Resume the backups after a key rotation under their present key, which former members know
+    KeepKey(RemoteArgs),
     /// Stop the scheduled backups. The backups and the backup key stay
     Remove(RemoteArgs),
     /// Carry out one run for the node that has started this process

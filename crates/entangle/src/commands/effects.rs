@@ -128,7 +128,7 @@ async fn effect(command: &Command, environment: &Environment) -> Result<Option<E
 fn of_rotation(args: &ClusterRotateKeysArgs) -> Effect {
     let mut description =
         "All join tokens, gateway tokens and temporary credentials stop working, and nodes that are not \
-                           members are locked out."
+                           members are locked out. Scheduled backups are suspended until you replace or keep their key."
             .to_owned();
     if args.access_keys {
         description += &format!(" The present secret of every access key stops working {}.", after(args.grace));

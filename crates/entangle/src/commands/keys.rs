@@ -315,9 +315,9 @@ pub(super) async fn run_rotate_cluster(
     }
     let backup = LastBackup::read(&remote).await;
     let has_private_ca = Box::pin(super::ca::is_in_use(&remote)).await;
-    let may_have_schedule = match remote.client.api().backup_schedule().await {
-        Ok(backups) => backups.schedule.is_some(),
-        Err(error) => !is_unknown_route(&error),
+    let has_schedule = match remote.client.api().backup_schedule().await {
+        Ok(backups) => Some(backups.schedule.is_some()),
+        Err(error) => is_unknown_route(&error).then_some(false),
     };
     let rotation = remote.request(|api| api.rotate_cluster_keys()).await?;
     let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
@@ -331,10 +331,10 @@ pub(super) async fn run_rotate_cluster(
         report += "The private CA for HTTPS is unchanged, and former members know its key. To replace it, see \
                    docs/https.md#replace-the-ca.\n";
     }
-    if may_have_schedule {
-        report += "Former members can read the scheduled backups, and the next backup holds the new keys. To lock them out, \
-                   revoke the\nrepository's credentials now, and start a new repository; see \
-                   docs/runbooks/keys.md#replace-all-secrets.\n";
+    if has_schedule != Some(false) {
+        report += "\nScheduled backups are suspended, because former members know the backup key. Start a new repository with \
+                   a new key,\nor, if that key has not leaked, run `entangle backup schedule keep-key`; see \
+                   docs/backup.md#after-a-key-rotation.\n";
     }
     let mut exposed: Vec<String> = rotation.exposed_access_keys.iter().map(|id| escaped(id)).collect();
     let mut rotated = Vec::new();
@@ -371,6 +371,7 @@ pub(super) async fn run_rotate_cluster(
     let is_incomplete = args.access_keys && !exposed.is_empty();
     let mut result = rotation.into_json();
     result["exposed_access_keys"] = json!(exposed);
+    result["backups_suspended"] = json!(has_schedule);
     result["rotated_access_keys"] =
         rotated.iter().map(|(id, secret)| json!({ "access_key": id, "secret_key": secret })).collect();
     let mut report = rotated.iter().fold(Report::done(result, report), |report, (id, _)| backup.warn(id, report));

@@ -112,7 +112,8 @@ async fn a_bucket_gets_backups_and_drills_and_only_an_administrator_sees_its_sec
 
     // The sealed secrets outlive a rotation, and the key opens the repository without the cluster.
     let rotated = succeeds(&place, &node, "cluster rotate-keys");
-    assert!(rotated.out.contains("the next backup holds the new keys"), "{rotated:?}");
+    assert!(rotated.out.contains("Scheduled backups are suspended"), "{rotated:?}");
+    succeeds(&place, &node, "backup schedule keep-key");
     let newest = succeeds(&place, &node, "--json backup schedule run --wait").json()["run"]["backup"].take();
     fs::write(place.path("generated"), &secrets.key).unwrap();
     let list = format!(
@@ -182,6 +183,44 @@ async fn a_run_does_not_delete_what_the_schedule_has_been_changed_to_keep() {
     fs::remove_file(lock).unwrap();
     backed_up(&admin).await;
     assert_eq!(manifests(&place).len(), 2);
+}
+
+#[tokio::test]
+async fn after_a_rotation_no_backup_is_taken_under_the_key_that_former_members_know() {
+    let place = with_key();
+    let node = place.serve(&[]);
+    let admin = node.client();
+    succeeds(&place, &node, &setting(&place, ""));
+    backed_up(&admin).await;
+    let lock = hold_up(&place);
+    succeeds(&place, &node, "backup schedule run");
+    awaited(&admin, |backups| backups.backup.running.is_some()).await;
+    assert_eq!(succeeds(&place, &node, "--json cluster rotate-keys").json()["backups_suspended"], true);
+    fs::remove_file(lock).unwrap();
+    assert!(reaches(&admin, HealthState::Degraded).await.contains("has suspended the scheduled backups"));
+
+    // Neither the same key, nor a new schedule or repository with the stored key, ends the suspension.
+    let elsewhere = format!("backup schedule set --to {} --every 1d", place.path("second").display());
+    for command in [setting(&place, "--keep 9").as_str(), "backup schedule remove", elsewhere.as_str()] {
+        succeeds(&place, &node, command);
+        let refused = run(&place, &node, "backup schedule run --wait");
+        assert!(refused.code != 0, "{command}: {refused:?}");
+    }
+    assert!(refusal(&place, &node, "backup schedule run").contains("keep-key"));
+
+    fs::write(place.path("new-key"), "7".repeat(64)).unwrap();
+    succeeds(&place, &node, &format!("{elsewhere} --key-file new-key"));
+    backed_up(&admin).await;
+    reaches(&admin, HealthState::Healthy).await;
+    assert_eq!(manifests(&place).len(), 1);
+
+    // A key that was kept is kept only until the next rotation.
+    for _ in 0..2 {
+        succeeds(&place, &node, "cluster rotate-keys");
+        assert!(refusal(&place, &node, "backup schedule run").contains("keep-key"));
+        succeeds(&place, &node, "backup schedule keep-key");
+        succeeds(&place, &node, "backup schedule run --wait");
+    }
 }
 
 #[tokio::test]

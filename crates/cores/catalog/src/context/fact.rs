@@ -368,7 +368,9 @@ fn group_key(op: &GroupOp) -> String {
         GroupOp::BeginBackup(_) => "backup/begin".to_owned(),
         GroupOp::CompleteBackup(..) => "backup/complete".to_owned(),
         GroupOp::Schedule(change) => match **change {
-            ScheduleChange::Set { .. } | ScheduleChange::Remove => "backup/schedule".to_owned(),
+            ScheduleChange::Set { .. } | ScheduleChange::Remove | ScheduleChange::KeepKey => {
+                "backup/schedule".to_owned()
+            }
             ScheduleChange::RecordKit { .. } => "backup/kit".to_owned(),
             _ => "backup/run".to_owned(),
         },

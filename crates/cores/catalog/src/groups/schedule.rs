@@ -34,6 +34,14 @@ pub fn read(state: &dyn StateRead) -> Result<ScheduleRow, ReadError> {
     Ok(query::row(state, place::SCHEDULE)?.unwrap_or_default())
 }
 
+/// Whether the schedule's key is older than the last rotation of the cluster's keys. Former members know such a key, and
+/// every backup holds the cluster's keys, so a backup under it would undo the rotation.
+pub fn is_key_exposed(state: &dyn StateRead) -> Result<bool, ReadError> {
+    let Some(rotated) = query::rotation_order(state)? else { return Ok(false) };
+    let row = read(state)?;
+    Ok(row.schedule.is_some() && rotated.timestamp.0 > row.key_version)
+}
+
 /// Checks the limits of a schedule.
 pub fn check(schedule: &Schedule) -> Result<(), Refusal> {
     let (repositories, drill) = (&schedule.repositories, schedule.drill.as_ref());

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use types::ReplicaId;
 use types::backups::{RunResult, Schedule, Task};
 
-use super::codec::Row;
+use super::codec::{Row, is_default};
 
 /// The root's backup schedule, its secrets and its runs (`Xc`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -49,6 +49,9 @@ pub struct ScheduleRow {
     /// The recovery kit that was written last.
     #[n(12)]
     pub kit: Option<KitRecord>,
+    /// The timestamp of the last command that replaced the backup key, or kept it after a rotation.
+    #[cbor(n(13), skip_if = "is_default")]
+    pub key_version: u64,
 }
 
 impl ScheduleRow {

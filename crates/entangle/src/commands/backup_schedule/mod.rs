@@ -52,6 +52,11 @@ pub(super) async fn run(
             Report::done(backups.into_json(), text)
         }
         ScheduleCommand::Run(args) => start(&args, console, environment).await?,
+        ScheduleCommand::KeepKey(remote) => {
+            let backups = Remote::open(&remote, environment)?.request(|api| api.keep_backup_key()).await?;
+            let text = describe::backups(&backups, console);
+            Report::done(backups.into_json(), text)
+        }
         ScheduleCommand::Remove(remote) => {
             let backups = Remote::open(&remote, environment)?.request(|api| api.remove_backup_schedule()).await?;
             let text = "No backups are scheduled. The repository is untouched, and the cluster keeps the backup key for a \

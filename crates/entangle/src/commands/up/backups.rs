@@ -99,6 +99,9 @@ pub(super) async fn apply(host: &Host, remote: &Remote, request: &Request, conso
         None => {}
     }
     outcome.schedule.clone_from(&backups.schedule);
+    outcome
+        .warnings
+        .extend(backups.suspended.iter().map(|reason| format!("The scheduled backups do not run: {reason}.")));
     let state = KitState::of(&backups, Some(&host.file));
     // The operator has moved an earlier kit away, and would not notice another one.
     if matches!(state, KitState::Missing) && request.may_change && host.file.backup.is_some() {
@@ -172,6 +175,7 @@ async fn set(
         let stored = stored.map_err(|failure| Failure::failed(with_advice(failure.sentence, wanted, credentials)))?;
         *backups = stored.into_inner();
         outcome.change = Some(match &present {
+            None if backups.suspended.is_some() => "The backups are scheduled.".to_owned(),
             None => "The backups are scheduled, and the first one starts now.".to_owned(),
             Some(_) if plan == Plan::Keep && has_secrets => {
                 "The cluster has stored the given secrets for its backups.".to_owned()

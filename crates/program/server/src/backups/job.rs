@@ -60,7 +60,7 @@ impl Job {
 
     async fn step(&mut self) -> Result<(), OperateError> {
         let row = self.node.backup_schedule()?;
-        if row.schedule.is_none() || self.node.is_quarantined() || !self.requests.is_ready() {
+        if row.schedule.is_none() || self.is_suspended()? || !self.requests.is_ready() {
             return Ok(());
         }
         let (own, name) = (self.node.replica(), self.name()?);
@@ -92,7 +92,7 @@ impl Job {
         let verdict = tokio::select! {
             verdict = Box::pin(self.work(row, task)) => verdict.unwrap_or_else(Verdict::failed),
             () = self.lost(number, task, kept(row, task)) => {
-                tracing::warn!("the scheduled {name} is stopped, because it may no longer delete backups, or another member has taken over");
+                tracing::warn!("the scheduled {name} is stopped, because the schedule has changed or is suspended, or another member has taken over");
                 return Ok(());
             }
         };
@@ -131,10 +131,14 @@ impl Job {
         };
         let has_ended =
             || self.node.backup_schedule().is_ok_and(|row| row.running(number).is_none() || is_outdated(&row));
-        while !has_ended() && !self.node.is_quarantined() {
+        while !has_ended() && !self.is_suspended().unwrap_or(false) {
             self.node.job_succeeded();
             poll_pause(POLL_EVERY).await;
         }
+    }
+
+    fn is_suspended(&self) -> Result<bool, ReadError> {
+        Ok(self.node.is_quarantined() || self.node.is_backup_key_exposed()?)
     }
 
     async fn work(&self, row: &ScheduleRow, task: Task) -> Result<Verdict, String> {

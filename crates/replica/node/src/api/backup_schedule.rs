@@ -46,6 +46,11 @@ impl Node {
         Ok(self.takeover()?.is_some_and(|takeover| takeover.at.unix_ms() > row.changed_ms))
     }
 
+    /// Whether a key rotation has suspended the schedule, because former members know its key.
+    pub fn is_backup_key_exposed(&self) -> Result<bool, ReadError> {
+        self.group().state.read(|rows| schedule::is_key_exposed(rows))
+    }
+
     /// Which of the schedule's tasks have failed or are overdue.
     pub fn backup_health(&self, row: &ScheduleRow) -> Result<BackupHealth, ReadError> {
         backups::evaluate(self.group(), row)

@@ -19,6 +19,10 @@ use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 const QUARANTINED: &str = "this cluster is a restored copy in quarantine, and leaves the repository of its source alone; \
                            if it replaces that source, run `entangle cluster release`";
+const KEY_EXPOSED: &str = "the cluster's keys were rotated, and former members know the backup key, so they could read the \
+                           new keys in the next backup; set another repository with a new --key-file, or, if the backup \
+                           key has not leaked, run `entangle backup schedule keep-key`; see \
+                           docs/backup.md#after-a-key-rotation";
 
 impl NativeRoutes {
     /// `part` is the path after `backup-schedule/`.
@@ -33,6 +37,7 @@ impl NativeRoutes {
             (Method::PUT, "") => Box::pin(self.new_schedule(context)).await?,
             (Method::DELETE, "") => self.current_schedule().await?.schedule.map(|_| ScheduleChange::Remove),
             (Method::POST, "run") => Some(self.requested_run(context).await?),
+            (Method::POST, "keep-key") => self.kept_key().await?,
             (Method::POST, "kit") => Some(written_kit(context)?),
             (Method::POST, "drill") => Some(self.reported_drill(context)?),
             (Method::POST, "secrets") => return self.backup_secrets(context).await,
@@ -45,7 +50,7 @@ impl NativeRoutes {
         }
         let row = self.node.backup_schedule().map_err(|error| error::read(&error))?;
         let health = self.node.backup_health(&row).map_err(|error| error::read(&error))?;
-        let suspended = (row.schedule.is_some() && self.node.is_quarantined()).then_some(QUARANTINED);
+        let suspended = self.backup_suspension()?.filter(|_| row.schedule.is_some());
         json(StatusCode::OK, &describe::backups(&row, health, suspended))
     }
 
@@ -110,12 +115,21 @@ impl NativeRoutes {
         let task = Task::ALL.into_iter().find(|known| known.name() == task.as_str());
         let task = task.ok_or_else(|| s3_error!(InvalidArgument, "The task is backup, verification or drill."))?;
         let schedule = self.current_schedule().await?.schedule.ok_or_else(no_schedule)?;
-        self.expect_released()?;
+        if let Some(reason) = self.backup_suspension()? {
+            return Err(refused(&OperateError::Refused(reason.to_owned())));
+        }
         if task == Task::Drill && schedule.drill.is_none() {
             let reason = "the schedule has no drill; add one, or run `entangle drill` by hand".to_owned();
             return Err(refused(&OperateError::Refused(reason)));
         }
         Ok(ScheduleChange::Request(task))
+    }
+
+    /// Returns `None` unless a rotation has suspended the schedule.
+    async fn kept_key(&self) -> S3Result<Option<ScheduleChange>> {
+        reads::catch_up_shared(&self.node).await?;
+        let is_exposed = self.node.is_backup_key_exposed().map_err(|error| error::read(&error))?;
+        Ok(is_exposed.then_some(ScheduleChange::KeepKey))
     }
 
     fn reported_drill(&self, context: &RequestContext) -> S3Result<ScheduleChange> {
@@ -152,6 +166,14 @@ impl NativeRoutes {
     async fn current_schedule(&self) -> S3Result<ScheduleRow> {
         reads::catch_up_shared(&self.node).await?;
         self.node.backup_schedule().map_err(|error| error::read(&error))
+    }
+
+    /// Why no task of a schedule runs.
+    fn backup_suspension(&self) -> S3Result<Option<&'static str>> {
+        if self.node.is_quarantined() {
+            return Ok(Some(QUARANTINED));
+        }
+        Ok(self.node.is_backup_key_exposed().map_err(|error| error::read(&error))?.then_some(KEY_EXPOSED))
     }
 
     fn expect_released(&self) -> S3Result<()> {

@@ -145,7 +145,9 @@ impl<'a> Route<'a> {
                 Some(("imports", bucket)) => Self::Import(bucket),
                 Some(("inline-limits", bucket)) => Self::InlineLimit(bucket),
                 Some(("leading-slashes", bucket)) => Self::LeadingSlash(bucket),
-                Some(("backup-schedule", part @ ("run" | "secrets" | "kit" | "drill"))) => Self::BackupSchedule(part),
+                Some(("backup-schedule", part @ ("run" | "secrets" | "kit" | "drill" | "keep-key"))) => {
+                    Self::BackupSchedule(part)
+                }
                 Some(("replication", "check")) => Self::ReplicationCheck,
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,

@@ -62,6 +62,10 @@ impl hyper::service::Service<Request<Incoming>> for LocalService {
             if !request.uri().path().starts_with("/_entangle/v1/") {
                 return Ok(empty(StatusCode::NOT_FOUND));
             }
+            // A run that began before a key rotation could fetch the new keys in the moment before its job stops it.
+            if member.node.is_backup_key_exposed().unwrap_or(true) {
+                return Ok(empty(StatusCode::SERVICE_UNAVAILABLE));
+            }
             let client = Some(Ipv4Addr::LOCALHOST.into());
             let forwarded = Forwarded { client, is_secure: false, allows_administration: true, offer: None };
             request.headers_mut().insert(FORWARDED, forwarded.to_header());

@@ -228,6 +228,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeBackup", "DELETE $N/backup-schedule", "", Admin, ""),
     ("NativeBackup", "POST $N/backup-schedule/run", "{}", Admin, ""),
     ("NativeBackup", "POST $N/backup-schedule/secrets", "", Admin, ""),
+    ("NativeBackup", "POST $N/backup-schedule/keep-key", "", Admin, ""),
     ("NativeBackup", "POST $N/backup-schedule/kit", "{}", Admin, ""),
     ("NativeBackup", "POST $N/backup-schedule/drill", "{}", Admin, ""),
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),

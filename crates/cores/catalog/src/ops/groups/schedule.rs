@@ -36,7 +36,9 @@ pub(super) fn check(change: &ScheduleChange) -> Result<(), Refusal> {
             let are_short = inputs.iter().all(|(name, digest)| name.len().max(digest.len()) <= KIT_INPUT_LEN_MAX);
             ensure(inputs.len() <= KIT_INPUTS_MAX && are_short, "a kit has at most 16 inputs of at most 128 bytes")
         }
-        ScheduleChange::Remove | ScheduleChange::Request(_) | ScheduleChange::Abandon(_) => Ok(()),
+        ScheduleChange::Remove | ScheduleChange::Request(_) | ScheduleChange::Abandon(_) | ScheduleChange::KeepKey => {
+            Ok(())
+        }
     }
 }
 
@@ -108,6 +110,10 @@ fn update(row: &mut ScheduleRow, change: &ScheduleChange, at: Timestamp) -> Resu
         ScheduleChange::RecordKit { access_version, inputs } => {
             row.kit = Some(KitRecord { written_ms: now_ms, access_version: *access_version, inputs: inputs.clone() });
         }
+        ScheduleChange::KeepKey => {
+            row.key_version = at.0;
+            retry_failed(row);
+        }
     }
     row.revision = number;
     Ok(())
@@ -115,6 +121,9 @@ fn update(row: &mut ScheduleRow, change: &ScheduleChange, at: Timestamp) -> Resu
 
 fn set(row: &mut ScheduleRow, schedule: &Schedule, (key, credentials): (&Bytes, &Bytes), at: Timestamp) {
     let old = row.schedule.replace(schedule.clone());
+    if row.sealed_key != *key {
+        row.key_version = at.0;
+    }
     let is_same_repository = |old: &Schedule| old.repositories == schedule.repositories && row.sealed_key == *key;
     if !old.as_ref().is_some_and(is_same_repository) {
         (row.sealed_key, row.sealed_credentials) = (key.clone(), credentials.clone());
@@ -128,7 +137,11 @@ fn set(row: &mut ScheduleRow, schedule: &Schedule, (key, credentials): (&Bytes, 
     if schedule.drill.is_none() {
         row.drill = TaskState::default();
     }
-    // The change may be the remedy.
+    retry_failed(row);
+}
+
+/// A change of the schedule may be the remedy.
+fn retry_failed(row: &mut ScheduleRow) {
     for task in Task::ALL {
         let state = row.task_mut(task);
         state.is_requested |= state.failures > 0;

@@ -10,12 +10,15 @@ use super::runbooks::{Problem, SCHEDULED_BACKUPS};
 use crate::group::handle::Group;
 use crate::net::health::HealthState::Degraded;
 
+const SUSPENDED: &str =
+    "a key rotation has suspended the scheduled backups (`entangle backup schedule show` says how to resume them)";
+
 /// What is wrong with the tasks of the backup schedule. A quarantined copy runs none, so nothing is wrong there.
 #[derive(Clone, Debug, Default)]
 pub struct BackupHealth {
     /// The tasks that should have succeeded by now.
     pub overdue: Vec<Task>,
-    /// A sentence for each task that has failed or is overdue. The errors stay out, because they may name objects.
+    /// A sentence for a suspension, and for each task that has failed or is overdue. The errors stay out, because they may name objects.
     pub problems: Vec<String>,
 }
 
@@ -26,9 +29,10 @@ pub(crate) fn evaluate(group: &Group, row: &ScheduleRow) -> Result<BackupHealth,
     let resumed_ms = group.state.read(|rows| query::takeover(rows))?.map_or(0, |takeover| takeover.at.unix_ms());
     let now_ms = group.host.cluster_clock.now().unix_ms();
     let troubles = schedule::troubles(row, resumed_ms, now_ms).into_iter();
+    let suspended = group.state.read(|rows| schedule::is_key_exposed(rows))?.then(|| SUSPENDED.to_owned());
     Ok(BackupHealth {
         overdue: Task::ALL.into_iter().filter(|task| schedule::is_overdue(row, *task, resumed_ms, now_ms)).collect(),
-        problems: troubles.map(|(task, trouble)| describe(row, task, trouble)).collect(),
+        problems: suspended.into_iter().chain(troubles.map(|(task, trouble)| describe(row, task, trouble))).collect(),
     })
 }
 
