@@ -356,6 +356,12 @@ impl Settings {
         self.admin_tls.is_some() || self.private_ca.is_some()
     }
 
+    /// The certificate files of the ports that listen.
+    pub(crate) fn certificate_files(&self) -> impl Iterator<Item = &TlsFiles> {
+        let (admin, website) = (self.admin.and(self.admin_tls.as_ref()), self.website.and(self.website_tls.as_ref()));
+        [self.tls.as_ref(), admin, website].into_iter().flatten()
+    }
+
     /// The file of the private CA, if the S3 port uses it. The node writes it before that port listens.
     pub(crate) fn ca_file(&self) -> Option<PathBuf> {
         (self.private_ca.is_some() && self.tls.is_none()).then(|| self.keys.join(frontend::CA_FILE))

@@ -105,6 +105,9 @@ fn three_hosts_form_a_cluster_and_a_wiped_first_host_only_returns_to_it() {
     fs::rename(&key, &moved).unwrap();
     let without_key = hosts.report("node-1");
     assert!(without_key["ok"] == false && without_key["problems"].to_string().contains("key.pem"), "{without_key}");
+    fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    let other_key = hosts.report("node-1");
+    assert!(other_key["ok"] == false && other_key["problems"].to_string().contains("key.pem"), "{other_key}");
     fs::rename(&moved, &key).unwrap();
     let tokens = [1, 2].map(|host| hosts.token("node-1", host));
     let others = tokens.each_ref().map(|token| hosts.up(&[token]));

@@ -43,6 +43,6 @@ pub use forwarded::ForwardedRequests;
 pub use https::{CA_PATH, NEWEST_CA_PATH};
 pub use ports::Ports;
 pub use s3wire::host::DomainError;
-pub use serving::{BindError, CA_FILE, Fingerprint, PrivateCaConfig, TlsConfig, TrustedProxies};
+pub use serving::{BindError, CA_FILE, Fingerprint, PrivateCaConfig, Tls, TlsConfig, TrustedProxies};
 pub use waiting::serve_while_waiting;
 pub use witness_port::WitnessPort;

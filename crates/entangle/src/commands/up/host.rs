@@ -1,9 +1,9 @@
 //! This host: its entry in the cluster file, its settings, and what its directories say about it.
 
-use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use frontend::{BindError, Tls};
 use mesh::links::identity::CertifiedNode;
 use server::cluster::ClusterError;
 
@@ -117,21 +117,23 @@ impl Host {
         })
     }
 
-    /// Finds a wrong path before the node starts with it.
+    /// Loads the certificates as the node does, which finds a wrong path or a wrong key before the node starts with it.
     pub(super) fn expect_certificates(&self) -> Result<(), Failure> {
-        let unusable = |path: &Path, error: std::io::Error| {
+        let unusable = |path: &Path, error: String| {
             Failure::usage(format!(
                 "{}: {error}; correct `tls` in {}, or make the file readable for the node's user",
                 path.display(),
                 self.file.path.display()
             ))
         };
-        for tls in [&self.settings.tls, &self.settings.admin_tls].into_iter().flatten() {
-            files::pem::read_certificates(&tls.cert).map_err(|error| unusable(&tls.cert, error))?;
-            File::open(&tls.key).map_err(|error| unusable(&tls.key, error))?;
+        for tls in self.settings.certificate_files() {
+            Tls::load(&tls.config()).map_err(|error| match error {
+                BindError::Tls { path, reason } => unusable(&path, reason),
+                error => Failure::failed(error.to_string()),
+            })?;
         }
         if let Some(ca) = self.file.ca() {
-            files::pem::read_certificates(&ca).map_err(|error| unusable(&ca, error))?;
+            files::pem::read_certificates(&ca).map_err(|error| unusable(&ca, error.to_string()))?;
         }
         Ok(())
     }
