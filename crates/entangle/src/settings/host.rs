@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 
 use super::cluster_file::{self, ClusterFile, host_of, is_loopback};
 use super::file::{self, Content};
-use super::{Environment, Layers, address, parse};
+use super::{Environment, Layer, Layers, Settings, TABLE, address, parse};
 use crate::exit::Failure;
 
 /// The file that the packaged service reads.
 pub(crate) const SYSTEM_FILE: &str = "/etc/entangle/entangle.toml";
+/// The settings that the service may complete from its environment, or that name files which only its user can read.
+const SERVICE_PREFIXES: [&str; 5] = ["kms.", "seal.", "qkd.", "admin.oidc_", "ledger.witness"];
 
 /// Where the node of this host keeps its files, and how a command reaches it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,6 +65,27 @@ impl HostSettings {
             is_in_cluster_file: cluster.is_some(),
         }))
     }
+}
+
+/// Fails if this host's node could not start with its settings, as far as any user can tell.
+pub(crate) fn check(environment: &Environment) -> Result<(), Failure> {
+    let path = any_file(environment);
+    if HostSettings::read(environment, path)?.is_none() {
+        return Ok(());
+    }
+    let skipped = TABLE.iter().filter(|row| SERVICE_PREFIXES.into_iter().any(|prefix| row.key.starts_with(prefix)));
+    let defaults: Layer = skipped.map(|row| (row.key, row.default.to_owned())).collect();
+    let settings = Settings::load(defaults, environment, path)?;
+    // A relative path starts in the node's working directory, which is not known here.
+    let is_missing = |file: &Path| file.is_absolute() && file.try_exists().is_ok_and(|exists| !exists);
+    let missing = settings.certificate_files().flat_map(|tls| [&tls.cert, &tls.key]).find(|file| is_missing(file));
+    missing.map_or(Ok(()), |file| {
+        Err(Failure::usage(format!(
+            "{} does not exist, so this host's node could not start; correct its settings, or check only the cluster with \
+             --endpoint",
+            file.display()
+        )))
+    })
 }
 
 /// The keys directory of a command that names none: `ENTANGLE_KEYS`, else `default` if it exists, else that of this host.

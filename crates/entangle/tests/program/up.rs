@@ -226,6 +226,15 @@ fn the_first_host_schedules_backups_and_an_older_file_does_not_undo_a_change() {
     let doctor = ["doctor", "--skip", "health,addresses,regions,clocks,space,keys,leases"];
     blocking(|| hosts.on("node-2", &doctor).succeeded());
 
+    for (wrong, cause) in [
+        ("disk.retain = 'lots'\n", "disk.retain"),
+        ("website = { listen = '127.0.0.1:1', tls_cert = '/no/cert.pem', tls_key = '/no/key.pem' }\n", "/no/cert.pem"),
+    ] {
+        hosts.edit("admin.listen", &format!("{wrong}admin.listen"));
+        let invalid = hosts.on("node-2", &doctor);
+        assert!(invalid.code == 2 && invalid.err.contains(cause), "{invalid:?}");
+        hosts.edit(wrong, "");
+    }
     hosts.edit("keep = 30", "kepe = 30");
     let mistyped = hosts.on("node-2", &doctor);
     assert!(mistyped.code == 2 && mistyped.err.contains("backup.kepe"), "{mistyped:?}");

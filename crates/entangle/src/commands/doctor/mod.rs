@@ -13,8 +13,7 @@ use crate::cli::doctor::{Check, DoctorArgs};
 use crate::console::{Console, Report};
 use crate::exit::Failure;
 use crate::remote::Remote;
-use crate::settings::Environment;
-use crate::settings::host::HostSettings;
+use crate::settings::{Environment, host};
 
 pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let chosen: Vec<Check> =
@@ -24,7 +23,7 @@ pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Envir
     }
     // The checks would skip an invalid file, with which this host's node cannot start again.
     if args.remote.endpoint.is_none() {
-        HostSettings::find(environment)?;
+        host::check(environment)?;
     }
     let remote = Remote::open_for(&args.remote, environment, gather::TIMEOUT)?;
     let file = status_backups::own_file(&remote, environment);
