@@ -236,8 +236,8 @@ def member_is_added(team: Team) -> Change:
     team.deployment.on(name, "entangle up TOKEN")
     team.members.append(name)
     team.run(f"echo '    server {name} {ADDRESSES[name]}:9000' >> /etc/haproxy/haproxy.cfg && systemctl reload haproxy")
-    # Five members tolerate two failures, so each large body gets a third copy.
-    return Change(state(team) + (team.stored(large=True) if len(team.members) == 5 else 0), scanned=rows(team))
+    # Five members tolerate two failures, so each large body gets a third copy. The fifth member then takes its share of all three.
+    return Change(state(team) + (team.stored(large=True) * 8 // 5 if len(team.members) == 5 else 0), scanned=rows(team))
 
 
 def code_is_changed(team: Team) -> Change:
@@ -315,8 +315,9 @@ def everything_is_lost(team: Team) -> Change:
     team.lose(*team.members)
     team.run("systemctl stop haproxy")
 
+    # The first host needs space for all data, and for its own fragments.
     for name in team.members:
-        team.prepare(name)
+        team.prepare(name, scale=2 if name == "node-1" else 1)
     shutil.copy(deployment.files / KIT, deployment.shells["node-1"].files)
     Reading(deployment, "runbooks/lost-cluster.md").run("entangle up")
     for name in team.members[1:]:
@@ -324,6 +325,12 @@ def everything_is_lost(team: Team) -> Change:
     team.run("systemctl start haproxy")
     team.run("scp node-1.example.org:/var/lib/entangle/data-keys/policy keys/")
     team.wait_for(f"entangle status --check --endpoint {ENDPOINT} >/dev/null")
+    fetch_lost_writes(team, copied)
+    return Change(len(team.members) * state(team) + 3 * team.stored(large=True), rewritten=team.stored(large=True))
+
+
+def fetch_lost_writes(team: Team, copied: objects.Contents) -> None:
+    deployment, applications = team.deployment, team.applications
 
     def held() -> int:
         return sum(copy["held"] for copy in deployment.api("node-1", "replication")["copies"])
@@ -345,4 +352,3 @@ def everything_is_lost(team: Team) -> Change:
     print(f"{len(known.keys() - found.keys())} acknowledged writes were in neither the backup nor the copy")
     applications.wait_for_progress()
     applications.expect_loss.clear()
-    return Change(len(team.members) * state(team) + 3 * team.stored(large=True), rewritten=team.stored(large=True))

@@ -53,10 +53,10 @@ class Team:
     def site(self, name: str) -> Site:
         return self.network.hosts[name]
 
-    def mount_disks(self, name: str, *paths: str) -> None:
-        """Two disks hold all large objects once, with a third to spare."""
+    def mount_disks(self, name: str, *paths: str, scale: int = 1) -> None:
+        """Two disks of scale 1 hold all large objects once, with a third to spare."""
         for path in paths:
-            self.site(name).mount_new_disk(path, self.size.large_bytes * 2 // 3 + DISK_OVERHEAD)
+            self.site(name).mount_new_disk(path, scale * self.size.large_bytes * 2 // 3 + DISK_OVERHEAD)
 
     def boot(self, name: str) -> None:
         self.site(name).boot()
@@ -67,10 +67,10 @@ class Team:
         for name in names:
             self.site(name).discard()
 
-    def prepare(self, name: str) -> None:
+    def prepare(self, name: str, scale: int = 1) -> None:
         """Installs a new host with the package, the cluster file, the certificate and empty disks."""
         self.deployment.prepare(name)
-        self.mount_disks(name, *DISKS)
+        self.mount_disks(name, *DISKS, scale=scale)
         self.install_certificate(name)
 
     def install_certificate(self, name: str) -> None:
