@@ -315,9 +315,9 @@ def everything_is_lost(team: Team) -> Change:
     team.lose(*team.members)
     team.run("systemctl stop haproxy")
 
-    # The first host needs space for all data, and for its own fragments.
+    # The first two hosts need space for all data, and for their own fragments.
     for name in team.members:
-        team.prepare(name, scale=2 if name == "node-1" else 1)
+        team.prepare(name, scale=2 if name in ("node-1", "node-2") else 1)
     shutil.copy(deployment.files / KIT, deployment.shells["node-1"].files)
     Reading(deployment, "runbooks/lost-cluster.md").run("entangle up")
     for name in team.members[1:]:
@@ -336,7 +336,8 @@ def fetch_lost_writes(team: Team, copied: objects.Contents) -> None:
         return sum(copy["held"] for copy in deployment.api("node-1", "replication")["copies"])
 
     until("the lost writes are held in the copy", held, team.size.patience_s, 2)
-    done = applications.rclone("copy", "--update", "--use-server-modtime", "--metadata", f"offsite:{clients.BUCKET}-copy/{clients.PREFIX}", f"entangle:{clients.BUCKET}/{clients.PREFIX}")
+    flags = re.search(r"^rclone copy((?: --\S+)+) offsite:", (DOCS / "replication.md").read_text(), re.MULTILINE)[1].split()
+    done = applications.rclone("copy", *flags, f"offsite:{clients.BUCKET}-copy/{clients.PREFIX}", f"entangle:{clients.BUCKET}/{clients.PREFIX}")
     assert not done.returncode, done.stderr
     for bucket in (PHOTOS, clients.BUCKET):
         team.run(f"entangle replication resync s3://{bucket} --overwrite --yes")
