@@ -20,6 +20,7 @@ from .team import ARCHIVE, DISKS, PHOTOS, REGIONS, Team
 
 # What a member stores for an object besides its body: its rows, and its entry in the ledger.
 ROW_BYTES = 600
+JOURNAL_BYTES = 128 << 20
 FILLER_BYTES = 8 << 20
 DROP_INS = "/etc/systemd/system/entangle.service.d"
 
@@ -111,7 +112,8 @@ def upgrade(team: Team) -> Change:
     team.run(finish)
     team.run("install -m 644 /usr/share/entangle/haproxy.cfg /etc/haproxy/ && systemctl reload haproxy")
     team.wait_for("entangle status --check >/dev/null")
-    return Change(rewritten=3 * state(team), starts=3)
+    # Under the previous cluster version, a member that starts fetches the untrimmed journals of both others.
+    return Change(moved=min(2 * state(team), 3 * 2 * JOURNAL_BYTES), rewritten=3 * state(team), starts=3)
 
 
 def adopt_cluster_file(team: Team) -> Change:
