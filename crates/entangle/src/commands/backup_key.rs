@@ -23,6 +23,11 @@ impl LastBackup {
         Self(fetch(remote).await.and_then(|key| key.access_key))
     }
 
+    /// Whether `entangle backup` took the last backup. The cluster's own schedule uses no access key.
+    pub(super) fn is_unscheduled(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Adds a warning to the report of a command that has changed the key `id`, if the backup used that key.
     pub(super) fn warn(&self, id: &str, mut report: Report) -> Report {
         if self.0.as_deref() == Some(id) {

@@ -128,7 +128,8 @@ async fn effect(command: &Command, environment: &Environment) -> Result<Option<E
 fn of_rotation(args: &ClusterRotateKeysArgs) -> Effect {
     let mut description =
         "All join tokens, gateway tokens and temporary credentials stop working, and nodes that are not \
-                           members are locked out. Scheduled backups are suspended until you replace or keep their key."
+                           members are locked out. The cluster's backup schedule, if it has one, is suspended until you \
+                           replace or keep its key."
             .to_owned();
     if args.access_keys {
         description += &format!(" The present secret of every access key stops working {}.", after(args.grace));

@@ -336,6 +336,11 @@ pub(super) async fn run_rotate_cluster(
                    a new key,\nor, if that key has not leaked, run `entangle backup schedule keep-key`; see \
                    docs/backup.md#after-a-key-rotation.\n";
     }
+    if backup.is_unscheduled() {
+        report += "\nA job that runs `entangle backup` is not suspended, and its next backup holds the new keys. If its backup key \
+                   may have leaked,\nstop the job until it has a new key and a new repository; see \
+                   docs/runbooks/keys.md#the-backup-key.\n";
+    }
     let mut exposed: Vec<String> = rotation.exposed_access_keys.iter().map(|id| escaped(id)).collect();
     let mut rotated = Vec::new();
     if args.access_keys {

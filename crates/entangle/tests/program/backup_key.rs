@@ -67,6 +67,14 @@ async fn a_rotation_is_reported_until_a_backup_uses_the_new_secret() {
     assert!(store.run("keys rotate nightly --grace 0s", &new)["backup_warning"].is_string());
 }
 
+#[test]
+fn a_rotation_warns_that_the_job_would_back_up_the_new_keys() {
+    let (store, _) = Store::backed_up();
+    let command = ["cluster", "rotate-keys", "--keys", "data-keys", "--endpoint", store.node.endpoint()];
+    let rotated = store.place.run(&command).succeeded().unwrap();
+    assert!(rotated.out.contains("`entangle backup` is not suspended"), "{rotated:?}");
+}
+
 #[tokio::test]
 async fn only_changes_that_stop_the_job_are_reported() {
     let (store, _) = Store::backed_up();

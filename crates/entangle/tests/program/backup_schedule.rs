@@ -113,6 +113,7 @@ async fn a_bucket_gets_backups_and_drills_and_only_an_administrator_sees_its_sec
     // The sealed secrets outlive a rotation, and the key opens the repository without the cluster.
     let rotated = succeeds(&place, &node, "cluster rotate-keys");
     assert!(rotated.out.contains("Scheduled backups are suspended"), "{rotated:?}");
+    assert!(!rotated.out.contains("is not suspended"), "{rotated:?}");
     succeeds(&place, &node, "backup schedule keep-key");
     let newest = succeeds(&place, &node, "--json backup schedule run --wait").json()["run"]["backup"].take();
     fs::write(place.path("generated"), &secrets.key).unwrap();
