@@ -84,6 +84,15 @@ async fn a_data_only_token_and_strict_mode_hold_in_every_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_reports_the_suspended_backups_whatever_group_it_names() {
+    let cluster = Groups::start(&[("root", 1), ("eu", 1)]).await;
+    let to = cluster.place.path("repository");
+    cluster.json("root-1", &["backup", "schedule", "set", "--to", to.to_str().unwrap(), "--every", "1d"]);
+    assert_eq!(cluster.json("eu-1", &["cluster", "rotate-keys", "--group", "eu"])["backups_suspended"], true);
+    assert!(cluster.json("eu-1", &["backup", "schedule", "show", "--group", "eu"])["suspended"].is_string());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bound_token_admits_only_its_node() {
     let mut cluster = Groups::start(&[("root", 1)]).await;
     cluster.declare_group("eu", 1);

@@ -36,8 +36,9 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
         ));
     }
     // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
-    // Only the root knows whether strict mode is on.
-    let is_fixed = matches!(route, "txn" | "strict") || is_root_write(&head.method, route);
+    // Only the root knows whether strict mode is on, and has the schedule and the record of backups.
+    let is_fixed =
+        matches!(route, "txn" | "strict" | "backup-schedule" | "last-backup") || is_root_write(&head.method, route);
     if head.headers.contains_key(MEMBER_HEADER) && !head.headers.contains_key(GROUP_HEADER) {
         return Err(s3_error!(InvalidArgument, "x-entangle-member needs x-entangle-group."));
     }
