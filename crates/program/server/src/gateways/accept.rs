@@ -73,6 +73,7 @@ pub(crate) struct Acceptor {
 impl Acceptor {
     /// Runs until the mesh endpoint closes.
     pub(crate) async fn run(self, mut accepted: mpsc::Receiver<Accepted>) {
+        self.node.expect_forwarded_writes();
         let heartbeat = watch::Sender::new(Heartbeat::default());
         let (mut gateways, mut nodes) = (JoinSet::new(), JoinSet::new());
         let accept = async {

@@ -34,6 +34,7 @@ mod storage;
 pub(crate) mod upkeep;
 mod vaults;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -266,6 +267,11 @@ impl Node {
     #[must_use]
     pub fn accept_write(&self, op: &Op, age: Duration) -> Deadline {
         self.group().writes.begin_after(op, age)
+    }
+
+    /// Notes that gateways or the nodes of other groups can send writes. From then on, a single member checks for delayed writes too.
+    pub fn expect_forwarded_writes(&self) {
+        self.group().host.takes_forwarded_writes.store(true, Ordering::Relaxed);
     }
 
     /// Starts a body for the vault. Dropping the writer abandons it.

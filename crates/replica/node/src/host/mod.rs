@@ -24,7 +24,7 @@ pub(crate) mod stall;
 mod state_folder;
 mod writers;
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use placement::space::Class;
@@ -67,6 +67,8 @@ pub(crate) struct Host {
     pub(crate) lifetime: Lifetime,
     pub(crate) jobs: JobBoard,
     pub(crate) departure: Departure,
+    /// Whether gateways and the nodes of other groups can reach this node.
+    pub(crate) takes_forwarded_writes: AtomicBool,
     /// When the node started, in Unix milliseconds.
     pub(crate) started_ms: u64,
     /// The same on the monotonic clock.
@@ -96,6 +98,7 @@ impl Host {
             lifetime: Lifetime::default(),
             jobs: JobBoard::default(),
             departure: Departure::default(),
+            takes_forwarded_writes: AtomicBool::new(false),
             started_ms: clock::now().wall_ns / 1_000_000,
             started_at: std::time::Instant::now(),
             format_version: AtomicU32::new(folder.version),

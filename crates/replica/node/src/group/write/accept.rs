@@ -1,5 +1,6 @@
 //! Step *accept*: checks that the node can take the write, and turns it into a command within the limits.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use placement::space::Class;
@@ -223,8 +224,7 @@ impl Writes {
         let deadline = deadline.map(|deadline| until.at.map_or(deadline, |until| until.min(deadline)));
         // Settling writes versions too, and the catalog must not take those for newer writes.
         let settles = matches!(&op, Op::History(history) if matches!(history.change, Change::Settle { .. }));
-        let has_acceptance =
-            has >= LOGIC_WITH_ACCEPTANCE_TIMES && (deadline.is_some() || (settles && self.has_deadlines(has)));
+        let has_acceptance = (!principal.is_empty() || settles) && self.has_acceptance_times(has);
         let command = Command {
             salt,
             principal,
@@ -270,7 +270,14 @@ impl Writes {
         self.prepare(command, random(), counted)
     }
 
-    /// A single member orders its writes as they arrive, so none can be overtaken.
+    /// A write can be overtaken on its way to a single member too, if a gateway or a node of another group forwards it.
+    fn has_acceptance_times(&self, cluster_version: u32) -> bool {
+        cluster_version >= LOGIC_WITH_ACCEPTANCE_TIMES
+            && self.host.config.engine == Engine::Dace
+            && (self.host.takes_forwarded_writes.load(Ordering::Relaxed) || self.members.current().members.len() > 1)
+    }
+
+    /// A single member waits for no quorum, so its writes need no deadline.
     fn has_deadlines(&self, cluster_version: u32) -> bool {
         cluster_version >= LOGIC_WITH_DEADLINES
             && self.host.config.engine == Engine::Dace
