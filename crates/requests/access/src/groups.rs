@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, header};
 use s3s::{Body, S3Result, s3_error};
-use s3wire::forwarded::Forwarded;
+use s3wire::forwarded::{Arrived, Forwarded};
 use s3wire::groups::{CALLER, GROUP_HEADER, read_response};
 use types::GroupId;
 
@@ -33,7 +33,8 @@ impl RequestContext {
         Ok(read_response(response).await?.into_body())
     }
 
-    /// Sends a request to the group that owns what it names.
+    /// Sends a request to the group that owns what it names. Unless it has a time of arrival, it gets that of this request: with a
+    /// new one, a step of a delayed request would undo what was written meanwhile.
     pub async fn call_owner(&self, mut request: Request<Bytes>) -> S3Result<Response<Body>> {
         let groups = self.groups.as_ref().ok_or_else(|| s3_error!(InternalError, "the cluster has only one group"))?;
         let values = self.permission().map_or(&self.condition_values, |permission| &permission.condition_values);
@@ -49,6 +50,7 @@ impl RequestContext {
             allows_administration: groups.allows_administration,
             offer: None,
         });
+        request.extensions_mut().get_or_insert(Arrived::ago(self.delay()));
         Ok(Arc::clone(&groups.calls).call(request, groups.origin.clone()).await)
     }
 }

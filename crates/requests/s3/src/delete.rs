@@ -13,7 +13,6 @@ use s3s::dto::{
     ObjectIdentifier,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
-use s3wire::forwarded::Arrived;
 use s3wire::old_versions::is_placeholder;
 use s3wire::outcome::{receipt_headers, version_selector, version_text};
 use s3wire::{error, groups};
@@ -229,9 +228,7 @@ async fn delete_in_group(
     // An earlier release would report an old version ID as deleted, and keep the version. It refuses the second name.
     let is_old = |item: &DeleteItem| matches!(item.version, Some(VersionSelector::Id(id)) if is_placeholder(id));
     let name = if part.items.iter().any(is_old) { "delete-imported" } else { "delete" };
-    let mut request = groups::internal_request(Method::POST, name, headers, part)?;
-    // With a date of its own, the part of a delayed request would delete what was written meanwhile.
-    request.extensions_mut().insert(Arrived::ago(call.context.delay()));
+    let request = groups::internal_request(Method::POST, name, headers, part)?;
     let response = call.context.call_group(group, request).await?;
     let (head, results) = groups::decode_response::<Vec<Option<DeleteResult>>>(response).await?.into_parts();
     if results.len() != part.items.len() {

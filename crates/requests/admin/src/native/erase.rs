@@ -95,7 +95,7 @@ impl NativeRoutes {
             if failures.is_empty() && groups.contains(&ledger.group) {
                 let name = name_of(&map, ledger.heir).name;
                 let failed = |error| incomplete(&format!("the group {name} has not begun ({})", trouble(&error)));
-                started.push(others.repeat(ledger.heir, "erasures").await.map_err(failed)?);
+                started.push(others.repeat_as_new(ledger.heir, "erasures").await.map_err(failed)?);
             }
         }
         let mut targets: Vec<Holder> = started.iter_mut().flat_map(|started| started.targets.drain(..)).collect();

@@ -1,14 +1,17 @@
 //! Requests to the other groups, for routes that describe or change the whole cluster. They are made as the route's own caller.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use access::RequestContext;
 use api::groups::GROUP_HEADER;
 use bytes::Bytes;
 use futures::future::join_all;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, Method, Request};
 use node::Node;
 use s3s::{S3Error, S3Result, s3_error};
+use s3wire::forwarded::Arrived;
+use s3wire::groups::read_response;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::GroupId;
@@ -53,6 +56,16 @@ impl<'a> Others<'a> {
     /// Sends the request's own body to a route of one group.
     pub(super) async fn repeat<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
         self.call(group, Method::POST, route, self.context.document()).await
+    }
+
+    /// As [`Self::repeat`], for a group that may have executed the request already. With the request's time of arrival, the
+    /// repetition would be refused as overtaken by that execution.
+    pub(super) async fn repeat_as_new<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
+        let request = Request::post(format!("{ROOT}/v1/{route}")).extension(Arrived(Instant::now()));
+        let request = request.body(self.context.document()).map_err(|_| s3_error!(InvalidURI))?;
+        let response = self.context.call_group(group, request).await?;
+        let json = read_response(response).await?.into_body();
+        serde_json::from_slice(&json).map_err(S3Error::internal_error)
     }
 
     /// Sends a document to a route of one group.

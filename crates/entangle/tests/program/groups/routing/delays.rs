@@ -66,6 +66,15 @@ async fn a_put_that_waits_at_the_gateway_of_a_single_node_replaces_nothing_newer
 }
 
 #[tokio::test]
+async fn an_erasure_that_waits_at_a_gateway_erases_nothing_newer_in_another_group() {
+    let cluster = Groups::start(&[("root", 1), ("eu", 2)]).await;
+    cluster.location("europe", &["eu"], 1);
+    cluster.bucket("far", "europe").await;
+    let erasure = ("POST /_entangle/v1/erasures", json!({ "bucket": "far", "key": "key" }).to_string());
+    expect_overtaken(&cluster, erasure, "far", &["key".to_owned()]).await;
+}
+
+#[tokio::test]
 async fn a_transaction_that_its_client_sends_slowly_through_a_gateway_is_not_delayed() {
     let cluster = two_shards().await;
     let gateway = cluster.gateway("root-1");
