@@ -16,7 +16,7 @@ use types::{GroupId, Op, OrderKey, Outcome, Refusal, Timestamp};
 use super::Node;
 use crate::error::{HistoryError, WriteError};
 use crate::group::read::{CachedObject, Needs, ReadView};
-use crate::group::write::accept::{Wait, WriteRequest};
+use crate::group::write::accept::{Deadline, Wait, WriteRequest};
 use crate::group::write::ack::Written;
 use crate::host::lifetime::blocking;
 use crate::replica::usage::Usage;
@@ -34,6 +34,8 @@ pub struct Author {
     pub principal: String,
     /// The versions of the rules that allowed it. If they have changed, the change is refused with [`Refusal::AccessChanged`].
     pub judged: Vec<AccessVersion>,
+    /// The [times of the request](Node::accept_write), which all its commands keep. Without them, each command counts as new.
+    pub times: Option<Deadline>,
 }
 
 /// What a rollback does to the settings of the bucket.
@@ -330,8 +332,9 @@ impl Node {
     }
 
     async fn propose(&self, author: &Author, op: Op) -> Result<Written, HistoryError> {
-        let Author { principal, judged } = author.clone();
-        let written = self.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged }).await?;
+        let Author { principal, judged, times } = author.clone();
+        let request = WriteRequest { principal, request: None, op, wait: Wait::Commit, judged };
+        let written = self.write_until(request, times).await?;
         match written.outcome {
             Outcome::Refused(refusal) => Err(refusal.into()),
             _ => Ok(written),

@@ -18,7 +18,7 @@ use s3wire::names::is_bucket_name;
 use types::command::AccessVersion;
 use types::history::{Change, Point, Schedule};
 use types::identity::ClusterRight;
-use types::{GroupId, Outcome, Refusal, Timestamp};
+use types::{GroupId, Op, Outcome, Refusal, Timestamp};
 
 use super::{NativeRoutes, decode, document, json, no_such_route};
 use crate::limits::{DIFF_PAGE_KEYS_MAX, SMALL_DOCUMENT_LEN_MAX};
@@ -239,7 +239,9 @@ impl Call<'_> {
     }
 
     fn author(&self, judged: Vec<AccessVersion>) -> Author {
-        Author { principal: self.context.caller.name().to_owned(), judged }
+        // A change of history has no body, so any operation without one stands for it.
+        let times = Some(self.routes.node.accept_write(&Op::Barrier, self.context.delay()));
+        Author { principal: self.context.caller.name().to_owned(), judged, times }
     }
 
     fn is_administrator(&self) -> bool {

@@ -75,6 +75,19 @@ async fn an_erasure_that_waits_at_a_gateway_erases_nothing_newer_in_another_grou
 }
 
 #[tokio::test]
+async fn a_restore_that_waits_at_a_gateway_replaces_nothing_newer() {
+    let cluster = Groups::start(&[("root", 2)]).await;
+    let member = cluster.client("root-1");
+    call(&member, "PUT /plain").await.ok();
+    member.put_object("plain", "key", "old").await.unwrap();
+    let snapshot = json!({ "create": { "name": "before" } });
+    call_with(&member, "POST /_entangle/v1/snapshots/plain", snapshot.to_string()).await.ok();
+    let document = json!({ "at": { "snapshot": "before" }, "scope": { "key": "key" } });
+    let restore = ("POST /_entangle/v1/snapshots/plain/restore", document.to_string());
+    expect_overtaken(&cluster, restore, "plain", &["key".to_owned()]).await;
+}
+
+#[tokio::test]
 async fn a_transaction_that_its_client_sends_slowly_through_a_gateway_is_not_delayed() {
     let cluster = two_shards().await;
     let gateway = cluster.gateway("root-1");
