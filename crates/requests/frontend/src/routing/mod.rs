@@ -163,14 +163,14 @@ impl Router {
         arrival.is_visit = head.headers.contains_key(WEBSITE);
         let (method, uri, cors) = (head.method.clone(), head.uri.clone(), self.pipeline.0.cors.note(&head));
         let refuse = |error, unread| self.refuse(error, (&method, &uri, &cors), unread, &arrival);
-        let delay = Arrived::elapsed(&head.extensions);
+        let arrived = head.extensions.get::<Arrived>().map_or_else(Instant::now, |arrived| arrived.0);
         let plan = match self.plan(&head, &mut body, &arrival).await {
             Ok(plan) => plan,
             Err(error) => return refuse(error, Some(Request::from_parts(head, body))),
         };
-        // The plan may have waited for the client's body, which does not delay a write. Every attempt to find its group does.
+        // The wait for the client's body does not delay a write. Every lookup does, also those of the plan.
         if !method.is_safe() {
-            head.extensions.insert(Arrived::ago(delay));
+            head.extensions.insert(Arrived(arrived + plan.awaited));
         }
         let (mut request, started) = (Request::from_parts(head, body), Instant::now());
         for number in 0_u32.. {

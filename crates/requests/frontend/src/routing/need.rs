@@ -1,5 +1,7 @@
 //! What a request needs of the cluster, as far as its head tells. `native` has the rules for the native routes.
 
+use std::time::Duration;
+
 use access::sts;
 use http::Method;
 use http::request::Parts;
@@ -83,6 +85,8 @@ pub struct Plan {
     pub(super) peek: Option<Peek>,
     /// The only member that may serve it.
     pub(super) member: Option<u32>,
+    /// For how long the router has waited for the client's body.
+    pub(super) awaited: Duration,
     /// The memory for what was read of its body.
     #[expect(dead_code, reason = "it is held until the plan is dropped")]
     pub(super) memory: Option<OwnedSemaphorePermit>,
@@ -110,7 +114,7 @@ impl Need {
 
 impl From<Need> for Plan {
     fn from(need: Need) -> Self {
-        Self { need, peek: None, member: None, memory: None }
+        Self { need, peek: None, member: None, awaited: Duration::ZERO, memory: None }
     }
 }
 

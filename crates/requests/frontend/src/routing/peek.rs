@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use access::auth::SignedIn;
 use api::check::AccessCheck;
@@ -39,6 +40,7 @@ pub(super) struct Peeker<'a> {
 #[derive(Default)]
 struct Start {
     bytes: BytesMut,
+    awaited: Duration,
     memory: Option<OwnedSemaphorePermit>,
 }
 
@@ -71,7 +73,7 @@ impl Peeker<'_> {
             let rest = std::mem::replace(body, RequestBody::Buffered(Bytes::new()));
             *body = RequestBody::resume(start.bytes.freeze(), Some(rest));
         }
-        Ok(Plan { need: found?.unwrap_or(plan.need), memory: start.memory, ..plan })
+        Ok(Plan { need: found?.unwrap_or(plan.need), awaited: start.awaited, memory: start.memory, ..plan })
     }
 
     async fn with_spaces(&self, head: &Parts) -> Option<Need> {
@@ -131,7 +133,9 @@ impl Peeker<'_> {
     /// Adds the next piece of a body to `start`, and returns it.
     async fn read(&self, body: &mut RequestBody, start: &mut Start) -> S3Result<Option<Bytes>> {
         let failed = |fault| error::fault(&fault);
+        let began = Instant::now();
         let frame = timeout(self.pipeline.body_idle, body.frame()).await.map_err(|_| failed(BodyFault::Stalled))?;
+        start.awaited += began.elapsed();
         let Some(frame) = frame else {
             *body = RequestBody::Buffered(Bytes::new());
             return Ok(None);
