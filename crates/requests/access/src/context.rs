@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use s3s::{Body, S3Request, S3Result, s3_error};
 use s3wire::body::{Inbound, Payload};
 use s3wire::delegation::Delegate;
+use s3wire::forwarded::SilenceWatch;
 use s3wire::request::{RemovedHeaders, RequestId};
 use s3wire::signature::Signer;
 use s3wire::summary::HeadSummary;
@@ -29,6 +30,8 @@ pub struct RequestContext {
     pub arrived: Instant,
     /// How long a write had by then been on its way from the gateway or node that its client sent it to.
     pub forwarded_for: Duration,
+    /// The link that carries the body of a forwarded write.
+    pub link: Option<SilenceWatch>,
     /// The request body.
     pub inbound: Arc<Inbound>,
     /// `None` for an anonymous request.
@@ -103,6 +106,7 @@ impl RequestContext {
             id,
             arrived: Instant::now(),
             forwarded_for: Duration::ZERO,
+            link: None,
             inbound,
             signer: None,
             caller: Caller::default(),
@@ -127,7 +131,14 @@ impl RequestContext {
     /// For how long the request has been in the cluster, apart from the time in which its client sent the body.
     #[must_use]
     pub fn delay(&self) -> Duration {
-        self.forwarded_for + self.arrived.elapsed().saturating_sub(self.inbound.awaited())
+        let delay = self.forwarded_for + self.arrived.elapsed().saturating_sub(self.inbound.awaited());
+        delay.max(self.since_link_silence().unwrap_or_default())
+    }
+
+    /// The time since the link of a forwarded write fell silent, if it did. All of that time is delay.
+    #[must_use]
+    pub fn since_link_silence(&self) -> Option<Duration> {
+        self.link.as_ref()?.since_silence()
     }
 
     /// Notes who signed the request; `None` for an anonymous one.

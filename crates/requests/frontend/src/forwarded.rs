@@ -19,7 +19,7 @@ use node::Node;
 use s3wire::batch::{BATCH_MARK, COLLECT_MARK, Ticket};
 use s3wire::body::RequestBody;
 use s3wire::delegation::{CHANNEL_MARK, Delegate, Duplex, Rendezvous};
-use s3wire::forwarded::{ARRIVED, Arrived, DELEGATED, DataOnlyToken, FORWARDED, Forwarded, UNSERVED};
+use s3wire::forwarded::{ARRIVED, Arrived, DELEGATED, DataOnlyToken, FORWARDED, Forwarded, LinkSilence, UNSERVED};
 use serving::Peer;
 use serving::limits::{HTTP1_BUF_LEN_MAX, IDLE_TIMEOUT};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
@@ -49,6 +49,7 @@ pub struct ForwardedRequests {
     sender: Sender,
     /// It is a gateway whose token allows no administration.
     is_data_only: bool,
+    silence: LinkSilence,
     /// The zero of [`ForwardedRequests::clock_ms`].
     started: Instant,
 }
@@ -71,6 +72,7 @@ impl ForwardedRequests {
             batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)),
             sender: Sender::Gateway,
             is_data_only: false,
+            silence: LinkSilence::default(),
             started: Instant::now(),
         }
     }
@@ -78,7 +80,8 @@ impl ForwardedRequests {
     /// A handle for the streams of one gateway, with that connection's own limits.
     #[must_use]
     pub fn for_connection(&self) -> Self {
-        Self { batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)), sender: Sender::Gateway, ..self.clone() }
+        let batch_streams = Arc::new(Semaphore::new(BATCH_STREAMS_MAX));
+        Self { batch_streams, sender: Sender::Gateway, silence: LinkSilence::default(), ..self.clone() }
     }
 
     /// The same for a gateway with a data-only token. Its requests cannot administer, whatever the gateway claims.
@@ -129,6 +132,11 @@ impl ForwardedRequests {
     #[must_use]
     pub fn clock_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Notes that nothing has arrived on this handle's connection since then. The writes that are being received date from that time.
+    pub fn note_silence(&self, since: Instant) {
+        self.silence.note(since);
     }
 
     /// Resolves when the node starts serving, starts draining or is drained, at any time after this call.
@@ -235,7 +243,10 @@ impl hyper::service::Service<Request<Incoming>> for Exchange {
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Served, Infallible>>;
 
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
+    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        if !request.method().is_safe() {
+            request.extensions_mut().insert(self.member.silence.watch());
+        }
         let (member, parked) = (self.member.clone(), self.parked);
         Box::pin(async move {
             Ok(match parked {

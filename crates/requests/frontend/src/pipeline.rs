@@ -108,6 +108,7 @@ impl PipelineService {
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
         (context.delegate, context.groups) = (head.extensions.remove(), groups);
         context.forwarded_for = Arrived::elapsed(&head.extensions);
+        context.link = head.extensions.remove();
         let started = context.arrived;
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head, source));
         if logged.is_some() {

@@ -45,7 +45,7 @@ impl S3Api {
         if call.acl.is_some_and(|acl| acl != CannedAcl::Private) {
             return Err(unimplemented::header("x-amz-acl"));
         }
-        let mut deadline = Some(self.node.accept_write(op, call.context.delay()));
+        let mut deadline = Some(self.write_times(call, op));
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call, op).await?;
             self.expect_default_keys(call)?;
@@ -58,6 +58,14 @@ impl S3Api {
             }
         }
         Err(rules_keep_changing())
+    }
+
+    /// The times that bind every attempt of a write.
+    fn write_times(&self, call: &Call, op: &Op) -> Deadline {
+        let times = self.node.accept_write(op, call.context.delay());
+        // The time of a large body is no delay, unless its link has failed. An operation without a body gets no such allowance.
+        let silence = call.context.since_link_silence();
+        silence.map_or(times, |age| times.not_after(self.node.accept_write(&Op::Barrier, age)))
     }
 
     /// The response headers that all writes share. They replace the headers in `map`.

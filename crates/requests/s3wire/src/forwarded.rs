@@ -2,9 +2,12 @@
 
 use std::fmt::Display;
 use std::net::IpAddr;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{Extensions, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 
 use crate::delegation::Offer;
 
@@ -40,6 +43,40 @@ impl Arrived {
     #[must_use]
     pub fn elapsed(extensions: &Extensions) -> Duration {
         extensions.get::<Self>().map_or(Duration::ZERO, |arrived| arrived.0.elapsed())
+    }
+}
+
+/// The last time in which a member received nothing from a gateway or a node.
+#[derive(Clone, Debug, Default)]
+pub struct LinkSilence(Arc<Mutex<Option<Range<Instant>>>>);
+
+impl LinkSilence {
+    /// Notes that the link has been silent from `since` until now.
+    pub fn note(&self, since: Instant) {
+        *self.0.lock() = Some(since..Instant::now());
+    }
+
+    /// For a request whose head has just crossed the link.
+    #[must_use]
+    pub fn watch(&self) -> SilenceWatch {
+        SilenceWatch { link: self.clone(), began: Instant::now() }
+    }
+}
+
+/// Among the extensions of a forwarded write with a stream of its own. If its link falls silent, the rest of its body may wait there
+/// while its client gives up, and the member must not take that wait for a slow client.
+#[derive(Clone, Debug)]
+pub struct SilenceWatch {
+    link: LinkSilence,
+    began: Instant,
+}
+
+impl SilenceWatch {
+    /// The time since the link last fell silent during the request, if it did.
+    #[must_use]
+    pub fn since_silence(&self) -> Option<Duration> {
+        let silence = self.link.0.lock().clone()?;
+        (silence.end > self.began).then(|| silence.start.max(self.began).elapsed())
     }
 }
 

@@ -63,6 +63,31 @@ impl Connected {
     }
 }
 
+/// Finds the silences of a link. The other end acknowledges every heartbeat, so a working link has none.
+struct Reception {
+    received_len: u64,
+    checked: Instant,
+    /// A packet has arrived after this time.
+    heard_after: Instant,
+}
+
+impl Reception {
+    fn new(received_len: u64) -> Self {
+        let now = Instant::now();
+        Self { received_len, checked: now, heard_after: now }
+    }
+
+    /// Call this before each heartbeat. If nothing has arrived since the last one, it returns the earliest start of that silence.
+    fn silent_since(&mut self, received_len: u64) -> Option<Instant> {
+        let checked = std::mem::replace(&mut self.checked, Instant::now());
+        if received_len == self.received_len {
+            return Some(self.heard_after).filter(|since| since.elapsed() > HEARTBEAT_INTERVAL);
+        }
+        (self.received_len, self.heard_after) = (received_len, checked);
+        None
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Acceptor {
     pub(crate) node: Node,
@@ -154,8 +179,14 @@ impl Acceptor {
             drop(unconfirmed);
             std::future::pending::<()>().await;
         };
+        let forwarded = match (peer, pass.node()) {
+            (Some(_), _) => self.requests.for_node_connection(),
+            (None, Some(_)) => self.requests.for_member_connection(),
+            (None, None) if pass.is_data_only() => self.requests.for_data_only_connection(),
+            (None, None) => self.requests.for_connection(),
+        };
         let inform = async {
-            let mut heartbeat = self.heartbeat(false);
+            let (mut heartbeat, mut reception) = (self.heartbeat(false), Reception::new(link.received_len()));
             loop {
                 // A gateway that has stopped listening may still finish its requests.
                 let _ = tokio::time::timeout(HEARTBEAT_INTERVAL, heartbeat.write(&mut control)).await;
@@ -165,14 +196,11 @@ impl Acceptor {
                 if let Err((kind, reason)) = self.check(&pass) {
                     return link.close(kind, &reason);
                 }
+                if let Some(since) = reception.silent_since(link.received_len()) {
+                    forwarded.note_silence(since);
+                }
                 heartbeat = heartbeats.borrow_and_update().clone();
             }
-        };
-        let forwarded = match (peer, pass.node()) {
-            (Some(_), _) => self.requests.for_node_connection(),
-            (None, Some(_)) => self.requests.for_member_connection(),
-            (None, None) if pass.is_data_only() => self.requests.for_data_only_connection(),
-            (None, None) => self.requests.for_connection(),
         };
         let mut requests = JoinSet::new();
         let serve = async {

@@ -136,6 +136,12 @@ impl GatewayLink {
         Ok(Stream::new(self.connection.accept_bi().await?))
     }
 
+    /// The bytes of all packets that have arrived, including acknowledgements.
+    #[must_use]
+    pub fn received_len(&self) -> u64 {
+        self.connection.stats().udp_rx.bytes
+    }
+
     /// The smoothed round-trip time.
     #[must_use]
     pub fn round_trip(&self) -> Duration {

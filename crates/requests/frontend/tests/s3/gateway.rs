@@ -10,7 +10,7 @@ use gateway::{Duplex, Gateway, GatewayConfig, MemberLink, MemberStatus, Members}
 /// A connection to one member.
 pub(crate) struct Link {
     replica: u32,
-    member: ForwardedRequests,
+    pub(crate) member: ForwardedRequests,
     accepts_batches: bool,
     streams: AtomicUsize,
     /// Streams open only while nobody holds this.

@@ -1,13 +1,15 @@
 //! Three nodes, of which the third receives messages late. A change to a bucket that one node has acknowledged applies at all of them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use node::{Change, Secret};
 use testkit::cluster::Group;
 use testkit::wait::within;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
 
 use crate::access::{policy, statement};
-use crate::client::{Answer, Client, Credentials, Request};
+use crate::client::{Answer, Client, Credentials, Request, read_answer};
 use crate::gateway::{self, Link};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 
@@ -40,10 +42,10 @@ pub(crate) async fn serve(group: Group) -> (Group, Vec<Server>) {
 /// Sends a request again while it is refused as unavailable, as clients do. A node refuses requests once it has not heard from
 /// the others for a second, and on a busy machine messages are held back for longer than that.
 pub(crate) async fn send_until_served(request: Request) -> Answer {
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let response = request.clone().send().await;
-        if response.status != 503 || std::time::Instant::now() > deadline {
+        if response.status != 503 || Instant::now() > deadline {
             return response;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -132,7 +134,7 @@ async fn a_node_that_is_cut_off_answers_who_is_content_with_what_it_has() {
     links.iter().for_each(|(from, to)| group.net.cut(*from, *to));
     within(PATIENCE, async || group.node(3).ready().err()).await;
     let newer = near.put("/bkt/k").body("new").send().await.expect_status(200);
-    let told = std::time::Instant::now();
+    let told = Instant::now();
     read("linearizable").await.expect_error(503, "ServiceUnavailable");
     let since_ms = told.elapsed().as_millis();
     let stale = read("stale").await.expect_status(200);
@@ -166,6 +168,34 @@ async fn a_write_that_waits_on_the_link_of_a_gateway_replaces_no_newer_one() {
         drop(outage);
         assert_eq!(delayed.await.unwrap().status, 503);
         assert_eq!(send_until_served(member.get("/bkt/k")).await.text(), "new");
+    }
+    for server in servers {
+        server.close().await;
+    }
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_body_that_waits_on_a_silent_link_replaces_no_newer_write() {
+    let (group, servers) = start().await;
+    let member = servers[0].client();
+    send_until_served(member.put("/bkt")).await.expect_status(200);
+    let link = Link::without_batches(&servers[0].forwarded);
+    let (s3, _) = gateway::start(gateway::config(), std::slice::from_ref(&link)).await;
+    let client = Client::new(s3, Credentials::new(ACCESS_KEY, SECRET_KEY));
+    for (key, len) in [("/bkt/small", 1_000), ("/bkt/large", 200_000)] {
+        let (wire, streams) = (client.put(key).body(vec![b'o'; len]).into_wire(), link.streams());
+        let (most, rest) = wire.split_at(wire.len() - 1);
+        let mut stream = TcpStream::connect(s3).await.unwrap();
+        stream.write_all(most).await.unwrap();
+        within(PATIENCE, async || (link.streams() > streams).then_some(())).await;
+        let since = Instant::now();
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        link.member.note_silence(since);
+        send_until_served(member.put(key).body("new")).await.expect_status(200);
+        stream.write_all(rest).await.unwrap();
+        assert_eq!(read_answer(&mut stream, "PUT").await.status, 503, "{key}");
+        assert_eq!(send_until_served(member.get(key)).await.text(), "new");
     }
     for server in servers {
         server.close().await;

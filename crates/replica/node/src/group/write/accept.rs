@@ -63,6 +63,14 @@ pub struct Deadline {
     pub(super) at: Option<Timestamp>,
 }
 
+impl Deadline {
+    /// These times, with the earlier of the two times of acceptance.
+    #[must_use]
+    pub fn not_after(self, other: Self) -> Self {
+        Self { accepted: self.accepted.min(other.accepted), ..self }
+    }
+}
+
 /// A command that may be proposed, and the channel for its answer.
 pub(crate) struct Accepted {
     pub(super) write: Write,
