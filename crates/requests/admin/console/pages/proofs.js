@@ -113,7 +113,8 @@ function verifier() {
 /** @param {FormDataEntryValue | null} file */
 async function readFile(file) {
   if (!(file instanceof File)) return "";
-  if (file.size > FILE_BYTES_MAX) throw new ApiError(400, "", `${file.name} is too large to be a receipt or a trust file.`);
+  if (file.size > FILE_BYTES_MAX)
+    throw new ApiError(400, "", `${file.name} is too large to be a receipt or a trust file.`);
   const bytes = new Uint8Array(await file.arrayBuffer());
   // PowerShell saves text as UTF-16.
   return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf-16le" : "utf-8").decode(bytes);
