@@ -328,7 +328,8 @@ def everything_is_lost(team: Team) -> Change:
     team.run("scp node-1.example.org:/var/lib/entangle/data-keys/policy keys/")
     team.wait_for(f"entangle status --check --endpoint {ENDPOINT} >/dev/null")
     fetch_lost_writes(team, copied)
-    return Change(len(team.members) * state(team) + 3 * team.stored(large=True), rewritten=team.stored(large=True))
+    # The members join one by one. Each large body gets a second and a third copy, the copies are spread twice, and then it is coded.
+    return Change(len(team.members) * state(team) + 5 * team.stored(large=True), rewritten=team.stored(large=True))
 
 
 def fetch_lost_writes(team: Team, copied: objects.Contents) -> None:

@@ -106,14 +106,16 @@ class Team:
         print(f"ok: every member reports {pattern!r}")
 
     def wait_until_settled(self) -> None:
-        """Until every member reports a healthy cluster, and repair has nothing left to move."""
+        """Until every member reports a healthy cluster, and repair has no work in its queue."""
 
         def is_settled() -> bool:
             for name in self.members:
                 health = self.health(name)
                 assert (health["reachable"], health["cluster"]["state"]) == (len(self.members), "healthy"), (name, health["cluster"])
                 assert health["cluster"]["tolerates"]["members"] == (len(self.members) - 1) // 2, (name, health["cluster"])
-                assert not (health["repair"] or {}).get("moving"), (name, health["repair"])
+                # Fragments that were made between two changes of members are safe, and move only after `repair.grace`.
+                repair = health["repair"] or {}
+                assert not repair.get("move_bytes") and repair.get("moving", 0) <= repair.get("bodies", 0) // 30, (name, repair)
             return True
 
         until("the cluster is healthy and has settled", is_settled, self.size.patience_s, 2, (AssertionError,))
