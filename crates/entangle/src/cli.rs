@@ -253,7 +253,7 @@ pub(crate) struct RemoteArgs {
     pub(crate) access_key: Option<String>,
     /// Secret key. Other users can see flags, so prefer the environment [env: ENTANGLE_SECRET_KEY,
     /// AWS_SECRET_ACCESS_KEY]
-    #[arg(long, value_name = "SECRET", requires = "access_key")]
+    #[arg(long, value_name = "SECRET", requires = "access_key", allow_hyphen_values = true)]
     pub(crate) secret_key: Option<String>,
     /// Keys directory whose credentials file is used if no access key is given [default: entangle-data-keys]
     #[arg(long, value_name = "DIR")]
@@ -489,5 +489,7 @@ mod tests {
     fn an_access_key_needs_its_secret() {
         assert!(Cli::try_parse_from(["entangle", "status", "--access-key", "x"]).is_err());
         assert!(Cli::try_parse_from(["entangle", "status", "--access-key", "x", "--secret-key", "y"]).is_ok());
+        // One in 64 generated secrets begins with a hyphen.
+        assert!(Cli::try_parse_from(["entangle", "status", "--access-key", "x", "--secret-key", "-6y"]).is_ok());
     }
 }
