@@ -154,7 +154,15 @@ async fn old_parts_of_a_lone_node_are_made_good_or_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_parts_of_a_member_are_made_good_or_refused_and_an_old_copy_is_always_refused() {
-    let mut group = Group::start(3, 1, Duration::ZERO).await;
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    // A checkpoint would trim the records that an old state needs, and the start would be refused.
+    group.first_checkpoint_after = Some(Duration::from_secs(3_600));
+    for member in 1..=3 {
+        group.start_node(member);
+    }
+    for member in 1..=3 {
+        group.is_ready(member).await;
+    }
     let path = |name: &str| -> PathBuf { group.folder().join(name) };
     let [data, old, new] = [path("3"), path("old"), path("new")];
     create_bucket(group.node(1), "photos").await;
