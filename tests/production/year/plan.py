@@ -17,8 +17,8 @@ from .sites import Work
 from .steps import Change
 from .team import Size, Team
 
-FULL = Size(small_objects=1_000_000, large_bytes=4_000_000_000, outage_s=720, patience_s=1800)
-SHORT = Size(small_objects=30_000, large_bytes=400_000_000, outage_s=70, patience_s=300)
+FULL = Size(small_objects=1_000_000, large_bytes=4_000_000_000, outage_s=720, waits_for_grace=True, patience_s=1800)
+SHORT = Size(small_objects=30_000, large_bytes=400_000_000, outage_s=70, waits_for_grace=False, patience_s=300)
 MB = 1_000_000
 
 

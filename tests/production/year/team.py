@@ -25,6 +25,8 @@ class Size(NamedTuple):
     small_objects: int
     large_bytes: int
     outage_s: int
+    # Fragments that were made between two changes of members are safe, and move only after `repair.grace`.
+    waits_for_grace: bool
     # Only ends a run that hangs.
     patience_s: int
 
@@ -113,9 +115,9 @@ class Team:
                 health = self.health(name)
                 assert (health["reachable"], health["cluster"]["state"]) == (len(self.members), "healthy"), (name, health["cluster"])
                 assert health["cluster"]["tolerates"]["members"] == (len(self.members) - 1) // 2, (name, health["cluster"])
-                # Fragments that were made between two changes of members are safe, and move only after `repair.grace`.
                 repair = health["repair"] or {}
-                assert not repair.get("move_bytes") and repair.get("moving", 0) <= repair.get("bodies", 0) // 30, (name, repair)
+                may_move = 0 if self.size.waits_for_grace else repair.get("bodies", 0) // 30
+                assert not repair.get("move_bytes") and repair.get("moving", 0) <= may_move, (name, repair)
             return True
 
         until("the cluster is healthy and has settled", is_settled, self.size.patience_s, 2, (AssertionError,))
