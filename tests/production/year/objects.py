@@ -1,10 +1,13 @@
 """What each bucket must contain, and a small S3 client that writes and compares a million objects."""
 
+import base64
 import collections
 import concurrent.futures
 import hashlib
 import html
 import http.client
+import itertools
+import json
 import random
 import re
 import ssl
@@ -12,14 +15,17 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import store
 from harness import signing
 
+T = TypeVar("T")
 THREADS = 24
 PATIENCE_S = 180
 INLINE_LIMIT = 128 << 10
+# A request for each of a million objects would take over an hour on two cores, so the tiny ones are written in transactions.
+TINY, TRANSACTION_PUTS = 1000, 100
 LISTED = re.compile(r"<Contents>.*?</Contents>", re.DOTALL)
 KEY, ETAG, SIZE, NEXT = (re.compile(f"<{name}>(.*?)</{name}>") for name in ("Key", "ETag", "Size", "NextContinuationToken"))
 
@@ -39,7 +45,7 @@ def body(key: str, size: int) -> bytes:
 def mixed_sizes(count: int, large_bytes: int, seed: str) -> list[int]:
     """`count` small objects, of which one in 50 goes to a pack file, and large ones of one to four chunks."""
     chance = random.Random(seed)
-    sizes = [chance.randint(4 << 10, 64 << 10) if number % 50 == 0 else chance.randint(1, 1000) for number in range(count)]
+    sizes = [chance.randint(4 << 10, 64 << 10) if number % 50 == 0 else chance.randint(1, TINY) for number in range(count)]
     while large_bytes > 0:
         sizes.append(int(INLINE_LIMIT * 2 ** chance.uniform(0.1, 7)))
         large_bytes -= sizes[-1]
@@ -94,12 +100,18 @@ class Client:
     def write(self, bucket: str, sizes: Mapping[str, int]) -> Contents:
         written: Contents = {}
 
-        def put(key: str) -> None:
-            data = body(key, sizes[key])
-            self.request("PUT", f"/{bucket}/{key}", data)
-            written[key] = Stored(len(data), hashlib.md5(data).hexdigest())
+        def put(keys: tuple[str, ...]) -> None:
+            bodies = {key: body(key, sizes[key]) for key in keys}
+            if len(keys) == 1:
+                self.request("PUT", f"/{bucket}/{keys[0]}", bodies[keys[0]])
+            else:
+                puts = [{"put": {"bucket": bucket, "key": key, "base64": base64.b64encode(data).decode()}} for key, data in bodies.items()]
+                self.request("POST", "/_entangle/v1/txn", json.dumps({"operations": puts}).encode())
+            written.update({key: Stored(len(data), hashlib.md5(data).hexdigest()) for key, data in bodies.items()})
 
-        in_parallel(put, sizes)
+        requests = [(key,) for key, size in sizes.items() if size > TINY]
+        requests += itertools.batched((key for key, size in sizes.items() if size <= TINY), TRANSACTION_PUTS)
+        in_parallel(put, sorted(requests, key=lambda keys: keys[0].rpartition("/")[2]))
         return written
 
     def read(self, bucket: str, expected: Contents, keys: Iterable[str]) -> None:
@@ -132,18 +144,24 @@ def sample(objects: Contents, count: int) -> list[str]:
     return random.sample(small, min(count, len(small))) + random.sample(large, min(count // 10, len(large)))
 
 
-def in_parallel(work: Callable[[str], None], keys: Iterable[str]) -> None:
+def wide_sample(objects: Contents, count: int) -> list[str]:
+    """Up to `count` tiny objects, and all others."""
+    tiny = [key for key, stored in objects.items() if stored.size <= TINY]
+    return random.sample(tiny, min(count, len(tiny))) + [key for key, stored in objects.items() if stored.size > TINY]
+
+
+def in_parallel(work: Callable[[T], None], items: Iterable[T]) -> None:
     """Stops at the first failure."""
-    waiting = collections.deque(keys)
+    waiting = collections.deque(items)
 
     def worker() -> None:
         while True:
             try:
-                key = waiting.popleft()
+                item = waiting.popleft()
             except IndexError:
                 return
             try:
-                work(key)
+                work(item)
             except Exception:
                 waiting.clear()
                 raise

@@ -70,7 +70,7 @@ def year(deployment: Deployment, size: Size) -> None:
         for step in STEPS:
             table.append(take(team, step))
         team.applications.stop()
-        team.check_objects(everything=True)
+        team.check_objects(is_last=True)
     finally:
         print("\n| Step | Seconds | Sent, MB | Read, MB | Written, MB | Calls | Retries | Errors | Longest pause, s |\n| --- |" + " ---: |" * 8)
         print(*table, sep="\n")

@@ -18,7 +18,7 @@ DISKS = ("/mnt/disk1", "/mnt/disk2")
 ARCHIVE, PHOTOS = "archive", "photos"
 # A node leaves 256 MiB of a disk free, and repair and moves a little more. The rest is for what the applications write during the short form.
 DISK_OVERHEAD = 520 << 20
-SAMPLE = 500
+SAMPLE, LAST_SAMPLE = 500, 20_000
 
 
 class Size(NamedTuple):
@@ -132,14 +132,14 @@ class Team:
 
         until("the copies have caught up", have_caught_up, self.size.patience_s, 1, (AssertionError,))
 
-    def check_objects(self, *, everything: bool = False) -> None:
-        """Compares the sizes and ETags of all objects, and the bytes of some or all."""
+    def check_objects(self, *, is_last: bool = False) -> None:
+        """Compares the sizes and ETags of all objects, and the bytes of a sample. The last check omits only tiny objects."""
         uploads = dict(self.applications.acknowledged)
         self.cluster.compare(clients.BUCKET, uploads, clients.PREFIX, may_have_more=True)
         for bucket, contents in self.buckets.items():
             self.cluster.compare(bucket, contents)
         for bucket, contents in (self.buckets | {clients.BUCKET: uploads}).items():
-            self.cluster.read(bucket, contents, contents if everything else objects.sample(contents, SAMPLE))
+            self.cluster.read(bucket, contents, objects.wide_sample(contents, LAST_SAMPLE) if is_last else objects.sample(contents, SAMPLE))
         print(f"ok: {self.count() + len(uploads)} objects are intact")
 
     def check_copies(self) -> None:
