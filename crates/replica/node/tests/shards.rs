@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use node::{BodyError, Change, Node, StartError, StorageConfig, StorageError, WriteError};
 use testkit::cluster::Group;
 use testkit::requests::{self, bytes, create_bucket, put};
-use testkit::wait::within;
+use testkit::wait::{eventually, within};
 use types::command::{CopyObject, Source};
 use types::storage::Rule;
 use types::{Op, ReplicaId};
@@ -142,7 +142,7 @@ async fn three_and_two_survives_two_members_and_writes_continue_as_copies() {
     assert_eq!(copies(&group), [2; 3], "repair does not expand shards into copies");
 
     [4, 5].into_iter().for_each(|node| group.start_node(node));
-    within(TIMEOUT, async || is_coded(&group, &ALL, 10, (3, 2))).await;
+    eventually(async || is_coded(&group, &ALL, 10, (3, 2)).ok_or("the copies are not coded")).await;
     reads_all(group.node(5), 8).await;
     group.stop().await;
 }
