@@ -24,7 +24,7 @@ mod when {
 }
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let text = files::decode(bytes);
+    let text = files::decode(bytes).to_string();
     let alone = Kit::decode(&text);
     let kit = Kit {
         id: String::new(),
