@@ -123,11 +123,14 @@ async fn write_while_a_holder_is_cut_off() -> Duration {
             break;
         }
         assert!(!is_written, "a write was answered that the holder of a lease does not know");
-        // The lease may have ended since the check, and the read is then refused.
-        let caught_up = tokio::time::timeout(Duration::from_millis(50), group.node(3).catch_up("photos", "cat")).await;
-        if matches!(caught_up, Ok(Ok(_))) {
-            assert_eq!(requests::read(group.node(3), "photos", "cat").await, Some(b"old".to_vec()));
-            reads += 1;
+        match tokio::time::timeout(Duration::from_millis(50), group.node(3).catch_up("photos", "cat")).await {
+            Ok(Ok(())) => {
+                assert_eq!(requests::read(group.node(3), "photos", "cat").await, Some(b"old".to_vec()));
+                reads += 1;
+            }
+            // The lease may have ended since the check above.
+            Ok(Err(error)) => assert!(!is_held(group.node(3)), "a holder has refused a read: {error}"),
+            Err(_) => {}
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -67,8 +67,8 @@ pub(crate) fn start(folder: &Path, founders: u32, replica: u32) -> Node {
     Node::start(config).unwrap()
 }
 
-/// Objects small and large, written at all members; all but the last member are lost then. Gives receipts.
-async fn filled_and_lost(members: u32, faults: u32) -> (Group, Vec<Vec<u8>>) {
+/// Objects small and large, written at all members; all but the last member are lost then. Gives the commit receipts.
+async fn filled_and_lost(members: u32, faults: u32) -> (Group, Vec<Receipt>) {
     let mut group = Group::found(members, faults, Duration::ZERO);
     // A checkpoint would trim the journals.
     group.first_checkpoint_after = Some(Duration::from_secs(3_600));
@@ -82,7 +82,14 @@ async fn filled_and_lost(members: u32, faults: u32) -> (Group, Vec<Vec<u8>>) {
     let mut receipts = Vec::new();
     for round in 0..40u64 {
         let at = group.node(1 + (round % u64::from(members)) as u32);
-        receipts.push(put(at, "photos", &format!("key {}", round % 30), &bytes(round, 700)).await.receipt.unwrap());
+        let written = put(at, "photos", &format!("key {}", round % 30), &bytes(round, 700)).await;
+        let receipt = Receipt::from_bytes(&written.receipt.unwrap()).unwrap();
+        // A write whose votes arrive late gets an inclusion receipt, which needs the trust file of its own epoch.
+        if matches!(receipt.proof, Proof::Included(_)) {
+            receipt.verify(&Policy::from_bytes(at.policy().as_bytes()).unwrap()).unwrap();
+        } else {
+            receipts.push(receipt);
+        }
     }
     delete(group.node(2), "photos", "key 29").await;
     put(group.node(members), "photos", "large", &bytes(7, 5 << 20)).await;
@@ -115,11 +122,8 @@ async fn a_new_node_goes_on_with_what_the_last_member_has() {
     let policy = Policy::from_bytes(node.policy().as_bytes()).unwrap();
     let written = put(&node, "photos", "after", b"a dog").await;
     assert_eq!(written.order.id.replica, ReplicaId(4));
-    // A write whose votes arrive late gets an inclusion receipt, which needs the trust file of its own epoch.
-    let old = receipts.iter().map(|receipt| Receipt::from_bytes(receipt).unwrap());
-    let commits: Vec<_> = old.filter(|receipt| !matches!(receipt.proof, Proof::Included(_))).collect();
-    assert!(!commits.is_empty());
-    for receipt in commits.into_iter().chain([Receipt::from_bytes(&written.receipt.unwrap()).unwrap()]) {
+    assert!(!receipts.is_empty());
+    for receipt in receipts.into_iter().chain([Receipt::from_bytes(&written.receipt.unwrap()).unwrap()]) {
         receipt.verify(&policy).unwrap();
     }
     node.shutdown().await;
