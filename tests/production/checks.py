@@ -33,7 +33,8 @@ def main(scenario: str, package: Path, image: Path, directory: Path, cgroup: Pat
     if scenario in YEARS:
         from year import plan, sites
 
-        network, run = sites.Sites(image, directory, cgroup), plan.SCENARIOS[scenario]
+        size = plan.SIZES[scenario]
+        network, run = sites.Sites(image, directory, cgroup, size.uplink), lambda deployment: plan.year(deployment, size)
     else:
         network, run = Network(image, directory, cgroup), SCENARIOS[scenario]
     try:

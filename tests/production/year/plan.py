@@ -4,7 +4,7 @@ After each step, the test waits until every member calls the cluster healthy. It
 the other store, and runs a scrub to see that the health was true. A step's duration and cost end before those checks.
 """
 
-import functools
+import concurrent.futures
 import time
 from collections.abc import Callable
 from typing import NamedTuple
@@ -17,8 +17,8 @@ from .sites import Work
 from .steps import Change
 from .team import Size, Team
 
-FULL = Size(small_objects=1_000_000, large_bytes=4_000_000_000, outage_s=720, waits_for_grace=True, patience_s=1800)
-SHORT = Size(small_objects=30_000, large_bytes=400_000_000, outage_s=70, waits_for_grace=False, patience_s=300)
+FULL = Size(small_objects=1_000_000, large_bytes=4_000_000_000, uplink="200mbit", outage_s=720, waits_for_grace=True, patience_s=1800)
+SHORT = Size(small_objects=30_000, large_bytes=400_000_000, uplink="100mbit", outage_s=70, waits_for_grace=False, patience_s=300)
 MB = 1_000_000
 
 
@@ -101,14 +101,17 @@ def take(team: Team, step: Step) -> str:
     print(row)
 
     announce(f"checks after {step.name}")
-    team.check_health_was_true()
-    team.check_objects()
-    team.check_receipts()
-    if team.is_copied:
-        team.check_copies()
+    # The objects are compared over S3, and the other checks use the team's one shell.
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        team.check_health_was_true()
+        objects_checked = pool.submit(team.check_objects)
+        team.check_receipts()
+        if team.is_copied:
+            team.check_copies()
+        objects_checked.result()
     if errors := team.applications.take_experience().errors:
         faults.append(f"after {step.name}: the applications received {dict(errors)}")
     return row
 
 
-SCENARIOS = {"first-year": functools.partial(year, size=FULL), "first-year-short": functools.partial(year, size=SHORT)}
+SIZES = {"first-year": FULL, "first-year-short": SHORT}

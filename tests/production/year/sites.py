@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 from hosts import ADDRESSES, Host, Network, call
 
-UPLINK = "100mbit"
 # EXT4_IOC_SHUTDOWN, and its flag for a stop without any flush.
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, 2
 SAMPLE_S = 0.5
@@ -32,8 +31,9 @@ class Work(NamedTuple):
 
 
 class Sites(Network):
-    def __init__(self, image: Path, directory: Path, cgroup: Path) -> None:
+    def __init__(self, image: Path, directory: Path, cgroup: Path, uplink: str) -> None:
         super().__init__(image, directory, cgroup)
+        self.uplink = uplink
         self.sent_before_boots = 0
         # The last counters of every process that has been a node.
         self._files: dict[int, tuple[int, int]] = {}
@@ -75,8 +75,8 @@ class Site(Host):
     def plug_in(self) -> None:
         super().plug_in()
         self._tc("qdisc add dev eth0 root handle 1: htb")
-        self._tc(f"class add dev eth0 parent 1: classid 1:1 htb rate {UPLINK} quantum 60000")
-        self._tc(f"qdisc add dev eth0 parent 1:1 tbf rate {UPLINK} burst 128k latency 50ms")
+        self._tc(f"class add dev eth0 parent 1: classid 1:1 htb rate {self.network.uplink} quantum 60000")
+        self._tc(f"qdisc add dev eth0 parent 1:1 tbf rate {self.network.uplink} burst 128k latency 50ms")
         for name, address in ADDRESSES.items():
             if name.startswith("node-"):
                 self._tc(f"filter add dev eth0 parent 1: protocol ip u32 match ip dst {address} flowid 1:1")

@@ -24,6 +24,8 @@ SAMPLE, LAST_SAMPLE = 500, 20_000
 class Size(NamedTuple):
     small_objects: int
     large_bytes: int
+    # The rate of each member's link to the others, as `tc` writes it.
+    uplink: str
     outage_s: int
     # Fragments that were made between two changes of members are safe, and move only after `repair.grace`.
     waits_for_grace: bool
