@@ -5,6 +5,7 @@
 // Test support.
 mod cloud;
 mod filled;
+mod health_world;
 
 // Tests.
 mod admission;
@@ -45,6 +46,7 @@ mod recovery_with_arbiters;
 mod repair;
 mod repository;
 mod rescue;
+mod rescue_undecided;
 mod retries;
 mod rollback;
 mod shards;
@@ -52,6 +54,7 @@ mod shards_on_disks;
 mod sites;
 mod space;
 mod storage;
+mod storage_removal;
 mod tamper;
 mod transactions;
 mod usage;
