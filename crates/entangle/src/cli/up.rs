@@ -50,6 +50,8 @@ pub(crate) struct UpArgs {
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum UpStep {
     Enrol,
+    /// The same while the service is active. A node that is still starting has not locked its directory.
+    EnrolStarted,
     Report,
 }
 

@@ -176,6 +176,14 @@ fn an_interrupted_enrolment_is_finished_by_the_same_command() {
     fs::remove_file(hosts.place.path("node-2-keys/cluster.toml")).unwrap();
     fs::copy(&saved, &join_key).unwrap();
     enrol(&[&token]);
+    // At its first start, the service's node has the mesh port before it has a data directory.
+    let port = std::net::UdpSocket::bind(free_address()).unwrap();
+    let beside_a_node = |step| {
+        let mut command = hosts.command(&["up", "--step", step, &token]);
+        command.env("ENTANGLE_MESH", port.local_addr().unwrap().to_string());
+        Ended::of(command).code
+    };
+    assert_eq!((beside_a_node("enrol"), beside_a_node("enrol-started")), (5, 0));
     let second = hosts.up(&[&token]);
     let nodes = hosts.on("node-2", &["--json", "cluster", "nodes"]).json();
     assert_eq!((&nodes["members"], nodes["nodes"].as_array().unwrap().len()), (&json!([1, 2]), 2), "{nodes}");

@@ -15,7 +15,7 @@ use super::host::Host;
 use super::invitation::{ADVICE, Invitation};
 use super::network::{self, Call, Contact, OwnPort};
 use super::secrets::Secrets;
-use crate::cli::up::UpArgs;
+use crate::cli::up::{UpArgs, UpStep};
 use crate::commands::join::refused;
 use crate::console::Console;
 use crate::exit::{Exit, Failure};
@@ -34,7 +34,8 @@ pub(super) async fn run(
     (args, secrets): (&UpArgs, &Secrets),
     console: Console,
 ) -> Result<(), Failure> {
-    let (enrolment, is_running) = (Enrolment { host, args, console }, host.is_running()?);
+    let enrolment = Enrolment { host, args, console };
+    let is_running = args.step == Some(UpStep::EnrolStarted) || host.is_running()?;
     if !is_running {
         host.expect_own_directories()?;
     }

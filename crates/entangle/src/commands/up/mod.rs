@@ -55,7 +55,7 @@ pub(super) async fn run(
     if args.step != Some(UpStep::Report) {
         Box::pin(enrol::run(&host, invitation.as_ref(), (args, &secrets), console)).await?;
     }
-    if args.step == Some(UpStep::Enrol) {
+    if matches!(args.step, Some(UpStep::Enrol | UpStep::EnrolStarted)) {
         return Ok(Report::done(Value::Null, ""));
     }
     let command = command_for_others(args, &path);

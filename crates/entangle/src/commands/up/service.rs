@@ -71,11 +71,12 @@ impl Service {
     ) -> Result<Report, Failure> {
         let host = self.open_directories(name, console)?;
         let secrets = Secrets::given(args, host.file.backup.as_ref(), environment)?.encode();
-        let mut enrol = self.step("enrol", name, console)?;
+        let is_started = is_active();
+        let mut enrol = self.step(if is_started { "enrol-started" } else { "enrol" }, name, console)?;
         enrol.env(secrets::VARIABLE, &secrets);
         enrol.args(args.new.then_some("--new")).args(args.skip_network_check.then_some("--skip-network-check"));
-        // A node that is still starting has not locked its directory, so the step would take its old token for a new one.
-        if is_active() && host.has_data()? {
+        // The token in the service's environment is the old one of the running node.
+        if is_started && host.has_data()? {
             enrol.env_remove("ENTANGLE_JOIN");
         }
         enrol.envs(invitation.map(|invitation| ("ENTANGLE_JOIN", invitation.to_string())));
