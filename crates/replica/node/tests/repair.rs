@@ -186,3 +186,40 @@ async fn a_member_that_has_just_started_is_not_taken_for_damaged() {
     .await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_starts_or_stops_during_a_round_is_awaited() {
+    // The store is small, so the rounds list all the time.
+    let (repair_every, repair_after) = (Duration::from_millis(1), Duration::from_secs(600));
+    let mut group = storage::start(3, StorageConfig { repair_every, repair_after, ..eager() }, OBJECTS).await;
+    within(TIMEOUT, async || has_copies(&group, &[1, 2, 3], OBJECTS as usize, 2)).await;
+    let repaired = |group: &Group| [1, 2].map(|node| group.node(node).health().counters.repaired_copies);
+    next_round(group.node(1)).await;
+    let before = repaired(&group);
+    for _ in 0..8 {
+        group.stop_node(3).await;
+        group.start_node(3);
+        group.is_ready(3).await;
+        next_round(group.node(1)).await;
+    }
+    assert_eq!(repaired(&group), before);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_is_removed_during_a_scrub_is_not_damaged() {
+    let group = storage::start(3, large(), 4 * OBJECTS).await;
+    within(TIMEOUT, async || has_copies(&group, &[1, 2, 3], 4 * OBJECTS as usize, 2)).await;
+    let files = chunks(&group, 1);
+    let removing = std::thread::spawn(move || {
+        for file in files {
+            fs::remove_file(file).unwrap();
+            std::thread::sleep(Duration::from_millis(40));
+        }
+    });
+    while !removing.is_finished() {
+        assert_eq!(storage::scrub(group.node(2)).await.findings.report.damaged, 0);
+    }
+    removing.join().unwrap();
+    group.stop().await;
+}

@@ -89,7 +89,7 @@ pub enum Observation {
     Absent,
     /// It is there, with other contents.
     Damaged,
-    /// It is absent or damaged. Members do not say which.
+    /// It is absent or damaged. Before cluster version 9, members do not say which.
     Invalid,
     /// Its holder works, but does not give it. It is written again, and may still be intact.
     Withheld,

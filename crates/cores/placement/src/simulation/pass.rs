@@ -451,9 +451,10 @@ fn read(world: &World, id: PlacementId, piece: Piece) -> Observation {
     match (world.bodies[&id].files.get(&piece), piece.holder) {
         _ if !world.is_up(piece.holder) => Observation::Unknown,
         (Some(File::Intact), _) => Observation::Good,
-        (_, Holder::Member(_)) => Observation::Invalid,
-        (Some(_), Holder::Vault(_)) => Observation::Damaged,
-        (None, Holder::Vault(_)) => Observation::Absent,
+        // Half of the bodies get the responses of cluster version 8.
+        (_, Holder::Member(_)) if id.0[1].is_multiple_of(2) => Observation::Invalid,
+        (Some(_), _) => Observation::Damaged,
+        (None, _) => Observation::Absent,
     }
 }
 

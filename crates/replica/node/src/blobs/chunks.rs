@@ -102,7 +102,7 @@ impl Blobs {
 
     /// What a read says of a file. A file that could not be read may be intact, so that is an error: `false` can make a scrub
     /// report a loss, which the operator may then accept for good.
-    pub(super) async fn is_intact(&self, read: Result<Bytes, VaultError>) -> Result<bool, VaultError> {
+    pub(crate) async fn is_intact(&self, read: Result<Bytes, VaultError>) -> Result<bool, VaultError> {
         match read {
             Ok(_) => Ok(true),
             Err(VaultError::Damaged(_)) => Ok(false),

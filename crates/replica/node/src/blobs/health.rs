@@ -14,6 +14,7 @@ use super::doubts::Doubts;
 use super::metadata::MetadataHealth;
 use super::observed::Observed;
 use super::records::Records;
+use super::unlisted::Unlisted;
 use crate::net::repair::Report;
 
 /// Suspect chunks that are remembered; the next scrub finds any others again.
@@ -63,6 +64,7 @@ pub(crate) struct Health {
     pub(crate) scrubbed_ms: Mutex<Vec<u64>>,
     /// Since when each unreachable member has been so.
     pub(crate) absent: Mutex<BTreeMap<ReplicaId, Instant>>,
+    pub(crate) unlisted: Mutex<Unlisted>,
     /// When a member last became reachable again, in Unix milliseconds.
     pub(crate) returned_ms: Mutex<u64>,
     /// When this node began to scrub, in Unix milliseconds.
@@ -90,6 +92,7 @@ impl Default for Health {
             doubts: Doubts::default(),
             scrubbed_ms: Mutex::new(vec![0; 256]),
             absent: Mutex::default(),
+            unlisted: Mutex::default(),
             returned_ms: Mutex::new(crate::host::clock::now().wall_ns / 1_000_000),
             scrub_since_ms: Mutex::default(),
             garbage: Mutex::default(),

@@ -39,6 +39,7 @@ mod successor;
 mod surplus;
 pub(crate) mod topology;
 mod unconfirmed;
+mod unlisted;
 pub(crate) mod vaults;
 pub(crate) mod writer;
 

@@ -177,6 +177,7 @@ impl Job for Measuring {
     async fn step(&mut self, group: &AtWork) -> Step {
         if !group.duty.is_mine() {
             self.backlog.clear();
+            group.blobs.health.unlisted.lock().clear();
             (self.known, self.off_duty_at) = (None, Instant::now());
             return Ok(Next::OffDuty);
         }

@@ -213,6 +213,8 @@ requests! {
     /// Read the chunk, which has the second list of shards, and store the first list at its members.
     4 Shards = shards(0 chunk: WireChunk, 1 missing: Vec<(types::ReplicaId, WireShape)>, 2 known: Vec<(types::ReplicaId, WireShape)>,
         3 class: placement::space::Class) -> super::repair::Rebuilt, 64 << 10;
+    /// Whether this shard, or else the full copy, is good. `None` if the peer does not have it.
+    5 Examine = examine(0 chunk: WireChunk, 1 shard: Option<WireShape>) -> Option<bool>, SHORT;
 }
 
 requests! {

@@ -118,7 +118,7 @@ impl Blobs {
         }
     }
 
-    async fn own_shard(&self, chunk: WireChunk, shape: Shape) -> Result<Bytes, VaultError> {
+    pub(crate) async fn own_shard(&self, chunk: WireChunk, shape: Shape) -> Result<Bytes, VaultError> {
         let bytes = self.vault.get_shard(chunk.piece(shape)).await?;
         if bytes.len() != stored_len(chunk.chunk, shape) {
             return Err(VaultError::Damaged(format!("shard {}", chunk.piece(shape))));

@@ -1,10 +1,11 @@
 //! Finds the prefixes whose records may no longer hold, without a scan of the catalog or a listing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
 use catalog::query;
+use dace::Membership;
 use futures::future::join_all;
 use placement::balance::{Balance, Fill};
 use placement::census::{PREFIXES, Record, Sample, Staleness, Survey, token};
@@ -145,18 +146,21 @@ pub(super) async fn own_tokens(group: &Group) -> Result<(Vec<u64>, u64), VaultEr
     Ok(((0..holdings.len().min(PREFIXES)).map(of_prefix).collect(), holdings.iter().map(|holding| holding.len).sum()))
 }
 
-/// The awaited members without whose tokens the records stay valid. If another member has been away since the last round, they
+/// The briefly absent members without whose tokens the records stay valid. If another member has been away since the last round, they
 /// may have acknowledged writes with too few copies, of which only they know.
 pub(super) fn excused(group: &Group) -> Vec<ReplicaId> {
     let checked_ms = group.blobs.health.report.lock().as_ref().map_or(0, |report| report.checked_ms);
     let has_checked = checked_ms > *group.blobs.health.returned_ms.lock();
-    if has_checked { awaited(group) } else { Vec::new() }
+    let (absent, after) = (group.blobs.health.absent.lock(), group.host.config.storage.repair_after);
+    absent.iter().filter(|(_, since)| has_checked && since.elapsed() < after).map(|(member, _)| *member).collect()
 }
 
-/// The members that have been unreachable so briefly that their pieces are expected back.
-pub(super) fn awaited(group: &Group) -> Vec<ReplicaId> {
-    let (absent, after) = (group.blobs.health.absent.lock(), group.host.config.storage.repair_after);
-    absent.iter().filter(|(_, since)| since.elapsed() < after).map(|(member, _)| *member).collect()
+/// The holders that a listing has missed, and that have been away so briefly that their pieces are expected back.
+pub(super) fn awaited(group: &Group, membership: &Membership, listed: &BTreeSet<ReplicaId>) -> Vec<ReplicaId> {
+    let (health, after) = (&group.blobs.health, group.host.config.storage.repair_after);
+    let absent = health.absent.lock().clone();
+    let failed = membership.members.iter().copied().filter(|id| !listed.contains(id) && membership.is_holder(*id));
+    health.unlisted.lock().note(failed, &absent, Instant::now(), after)
 }
 
 /// How full the members are, by the last report and their pulses. A node that is about to join is taken to be like the others.

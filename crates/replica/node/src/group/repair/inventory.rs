@@ -163,8 +163,7 @@ impl Inventories<'_> {
 
         let has_lasted =
             |time: Duration| roster.since.plus_ns(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)) < now;
-        let mut awaited = if purpose.is_background() { holdings::awaited(group) } else { Vec::new() };
-        awaited.retain(|member| !listed.contains(member) && membership.is_holder(*member));
+        let awaited = if purpose.is_background() { holdings::awaited(group, &membership, &listed) } else { Vec::new() };
         let view = View {
             balance: self.balance.clone().unwrap_or_else(|| holdings::balance(group, &roster.sites, &listed)),
             is_complete: membership.members.iter().all(|member| listed.contains(member))

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use catalog::rows::VaultRow;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use placement::space::Class;
+use store::vault::VaultError;
 use types::object::PlacementId;
 use types::storage::{VaultSpec, VaultState};
 use types::{Epoch, ReplicaId, Timestamp};
@@ -150,6 +151,15 @@ async fn serve_repair(group: &Group, request: RepairRequest) -> Result<Bytes, Se
             };
             let whereabouts = Whereabouts::default().with_shards(shards(known)?);
             respond(reply, blobs.rebuild_shards(chunk, &shards(missing)?, &whereabouts, class).await)
+        }
+        RepairRequest::Examine(chunk, shard, reply) => {
+            let read = match shard {
+                Some(shard) => blobs.own_shard(chunk, shard.shard().ok_or(ChunkError::Mismatch)?).await,
+                None => blobs.vault.get_named(chunk.name(), chunk.chunk.len).await,
+            };
+            let is_there = !matches!(read, Err(VaultError::Missing(_)));
+            let is_good = blobs.is_intact(read).await.map_err(ChunkError::from)?;
+            respond(reply, is_there.then_some(is_good))
         }
     })
 }

@@ -15,7 +15,7 @@ use placement::queue::Urgency;
 use placement::removal::are_references_settled;
 use placement::repair::{Condition, Doubts, Facts, Goal, Observation, Outcome, Repair, Step, View};
 use store::external::{ExternalError, Shape};
-use types::versions::LOGIC_WITH_SITES;
+use types::versions::{LOGIC_WITH_REPAIR_QUEUES, LOGIC_WITH_SITES};
 use types::{Epoch, ReplicaId};
 
 use super::inventory::{Context, Tracked, is_referenced};
@@ -25,7 +25,7 @@ use super::{Findings, moved, peers, reports};
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::host::progress;
-use crate::net::requests::{AskError, Request, ShardRequest};
+use crate::net::requests::{AskError, RepairRequest, Request, ShardRequest};
 
 /// Chunks in a batch. Their replaced pieces are deleted together.
 pub(super) const BATCH_CHUNKS: usize = 256;
@@ -223,21 +223,32 @@ impl<'a> Performer<'a> {
             Holder::Member(member) => member,
             Holder::Vault(at) => return self.read_in_vault(chunk, self.context.vault(at), piece).await,
         };
-        match self.confirm(chunk, (member, piece.shape), None).await {
-            Ok(true) if piece.shape == Shape::COPY => {
-                Box::pin(self.repair_pair(chunk)).await;
-                Observation::Good
-            }
-            Ok(true) => Observation::Good,
-            Ok(false) => {
-                tracing::warn!(%member, piece = %chunk.piece(piece.shape), "a listed piece is damaged or gone");
-                Observation::Invalid
-            }
-            Err(error) => {
-                self.problem(&format_args!("member {member}: {error}"));
-                Observation::Unknown
-            }
+        let observation = self.examine(chunk, (member, piece.shape)).await.unwrap_or_else(|error| {
+            self.problem(&format_args!("member {member}: {error}"));
+            Observation::Unknown
+        });
+        let name = chunk.piece(piece.shape);
+        match observation {
+            Observation::Good if piece.shape == Shape::COPY => Box::pin(self.repair_pair(chunk)).await,
+            Observation::Damaged => tracing::warn!(%member, piece = %name, "found a damaged piece"),
+            Observation::Invalid => tracing::warn!(%member, piece = %name, "a listed piece is damaged or gone"),
+            _ => {}
         }
+        observation
+    }
+
+    /// Another pass or a deletion may have removed a piece since the listing, which is no damage.
+    async fn examine(&self, chunk: WireChunk, (member, shape): (ReplicaId, Shape)) -> Result<Observation, AskError> {
+        if self.context.membership.logic < LOGIC_WITH_REPAIR_QUEUES {
+            let is_good = self.confirm(chunk, (member, shape), None).await?;
+            return Ok(if is_good { Observation::Good } else { Observation::Invalid });
+        }
+        let request = RepairRequest::examine(chunk, (shape != Shape::COPY).then(|| shape.into()));
+        Ok(match peers::ask(self.group, member, &request).await? {
+            Some(true) => Observation::Good,
+            Some(false) => Observation::Damaged,
+            None => Observation::Absent,
+        })
     }
 
     async fn read_in_vault(&self, chunk: WireChunk, vault: &Handle, piece: Piece) -> Observation {
