@@ -57,8 +57,8 @@ def allowance(change: Change, seen: Experience, seconds: float, members: int) ->
     journals = members * 70 * MB
     return Work(
         sent=2 * (change.moved + applications) + idle,
-        read=3 * (change.moved + change.rewritten + change.scanned + applications) + idle + journals + change.starts * 400 * MB,
-        written=5 * (change.moved + change.rewritten + applications) + idle + journals,
+        read=3 * (change.moved + change.rewritten + change.scanned + change.exported + applications) + idle + journals + change.starts * 400 * MB,
+        written=5 * (change.moved + change.rewritten + applications) + 2 * change.exported + idle + journals,
     )
 
 

@@ -34,6 +34,8 @@ class Change(NamedTuple):
     rewritten: int = 0
     # Only read.
     scanned: int = 0
+    # Read, and written to another store.
+    exported: int = 0
     # How often a node with data starts. It then reads its journals, whose size has a limit.
     starts: int = 0
 
@@ -112,6 +114,12 @@ def upgrade(team: Team) -> Change:
     team.run(finish)
     team.run("install -m 644 /usr/share/entangle/haproxy.cfg /etc/haproxy/ && systemctl reload haproxy")
     team.wait_for("entangle status --check >/dev/null")
+
+    def has_migrated(name: str) -> bool:
+        (job,) = (job for job in team.deployment.api(name, "jobs")["jobs"] if job["name"] == "migrate-packs")
+        return job["state"] == "idle" and job["last_success_ms"] is not None and job["last_success_ms"] < (time.time() - 5) * 1000
+
+    until("the small bodies are in pack files", lambda: all(map(has_migrated, team.members)), team.size.patience_s, 2)
     # Under the previous cluster version, a member that starts fetches the untrimmed journals of both others.
     return Change(moved=min(2 * state(team), 3 * 2 * JOURNAL_BYTES), rewritten=3 * state(team), starts=3)
 
@@ -126,7 +134,7 @@ def adopt_cluster_file(team: Team) -> Change:
     team.run(team.deployment.page.section("Store the recovery kit"))
     team.run("entangle backup schedule run --wait")
     # The first backup of this release writes all small bodies again.
-    return Change(scanned=state(team) + team.stored(large=True))
+    return Change(scanned=state(team) + team.stored(large=True), exported=state(team))
 
 
 def start_copies(team: Team) -> Change:
@@ -138,8 +146,14 @@ def start_copies(team: Team) -> Change:
         store.request("PUT", f"/{bucket}-copy")
         team.run(f"entangle replication add s3://{bucket} {store.ACCOUNT.url}/{bucket}-copy --deletions --store-credentials offsite.credentials")
     team.is_copied = True
+
+    def sent() -> int:
+        return next(copy["objects"] for copy in team.deployment.api("node-1", "replication")["copies"] if copy["bucket"] == PHOTOS)
+
+    # The lag of a new copy begins at zero.
+    until("the existing objects are copied", lambda: sent() >= len(team.buckets[PHOTOS]), team.size.patience_s, 1)
     copied = sum(stored.size for contents in (team.buckets[PHOTOS], dict(team.applications.acknowledged)) for stored in contents.values())
-    return Change(moved=copied // 2, scanned=copied)
+    return Change(moved=copied // 2, exported=copied)
 
 
 def reboot_each_host(team: Team) -> Change:
