@@ -22,8 +22,8 @@ impl<W, R> Driver<W, R> {
         self.snapshots.has_progressed = true;
     }
 
-    /// An [`Effect::FetchSnapshot`] ended with a state at `cut`, or with none. If this returns true, make that state
-    /// durable in place of the local one and call [`Driver::handle_installed`], before any other input.
+    /// An [`Effect::FetchSnapshot`](crate::Effect::FetchSnapshot) ended with a state at `cut`, or with none. If this returns
+    /// true, make that state durable in place of the local one and call [`Driver::handle_installed`], before any other input.
     #[must_use]
     pub fn handle_fetched(&mut self, now: Now, cut: Option<Timestamp>) -> bool {
         self.context.now = now;
