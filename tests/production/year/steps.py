@@ -235,7 +235,8 @@ def disk_is_added(team: Team) -> Change:
         return next(disk["stored_bytes"] or 0 for disk in team.health(name)["disks"] if disk["path"] == path)
 
     until("the new disk has a part of the bodies", lambda: stored() > held // 6, team.size.patience_s, 2)
-    return Change(rewritten=held // 3, scanned=rows(team))
+    # The member's capacity has grown by half, so it also takes copies from the others.
+    return Change(moved=held // 3, rewritten=held // 3, scanned=rows(team))
 
 
 def member_is_added(team: Team) -> Change:
