@@ -149,7 +149,7 @@ async fn wait(
             told = waits_for;
         }
         tokio::time::sleep(EVERY).await;
-        standing = remote.request(|api| api.erasure(&erasure)).await?;
+        standing = super::polling::patiently(|| remote.request(|api| api.erasure(&erasure))).await?;
     }
     Ok(standing)
 }

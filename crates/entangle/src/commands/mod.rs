@@ -48,6 +48,7 @@ mod moves;
 mod operate;
 mod plan;
 mod policy;
+mod polling;
 mod qkd;
 mod race;
 mod receipt;

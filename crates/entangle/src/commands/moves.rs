@@ -6,6 +6,7 @@ use api::groups::GroupName;
 use api::moves::{Drain, Move, MoveState, MoveTerms, MovesOverview, NewMove, PlannedMove};
 use serde_json::json;
 
+use super::polling::SILENCE_MAX;
 use crate::bucket_path;
 use crate::cli::{BucketMoveArgs, BucketSplitArgs, GroupAdoptArgs, GroupDrainArgs, MoveArgs};
 use crate::console::{Align, Console, Report, Style, bytes, count, counted, escaped, table};
@@ -16,8 +17,6 @@ use crate::settings::Environment;
 use crate::signals::Shutdown;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a command that waits puts up with a node that does not respond.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long `entangle status` waits for the root, which in turn waits for the other groups.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const WEAKER: &str = "A bucket in several groups has weaker guarantees:

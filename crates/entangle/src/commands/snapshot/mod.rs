@@ -92,7 +92,7 @@ impl<'a> Bucket<'a> {
     async fn wait_for<T>(&self, mut is_done: impl FnMut(History) -> Result<Option<T>, Failure>) -> Result<T, Failure> {
         let mut polls = 0;
         loop {
-            if let Some(done) = is_done(self.history().await?)? {
+            if let Some(done) = is_done(super::polling::patiently(|| self.history()).await?)? {
                 return Ok(done);
             }
             polls += 1;
