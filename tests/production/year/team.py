@@ -114,12 +114,13 @@ class Team:
 
         def is_settled() -> bool:
             for name in self.members:
-                health = self.health(name)
+                status = self.deployment.api(name, "status")
+                health = status["health"]
                 assert (health["reachable"], health["cluster"]["state"]) == (len(self.members), "healthy"), (name, health["cluster"])
                 assert health["cluster"]["tolerates"]["members"] == (len(self.members) - 1) // 2, (name, health["cluster"])
                 repair = health["repair"] or {}
                 may_move = 0 if self.size.waits_for_grace else repair.get("bodies", 0) // 30
-                assert not repair.get("move_bytes") and repair.get("moving", 0) <= may_move, (name, repair)
+                assert "repair_queue" not in status and repair.get("moving", 0) <= may_move, (name, repair, status.get("repair_queue"))
             return True
 
         until("the cluster is healthy and has settled", is_settled, self.size.patience_s, 2, (AssertionError,))

@@ -5,7 +5,7 @@ mod copies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::storage::{AffectedObject, Condition, Scrub, ScrubScope};
+use api::storage::{AffectedObject, Condition, Scrub, ScrubOrigin, ScrubScope};
 use client::Parsed;
 
 use self::copies::{Copies, Searched};
@@ -235,6 +235,13 @@ async fn report(
         Err(failure) => format!("\nDelete nothing yet: another group may serve these objects ({}).", failure.sentence),
     };
     let mut json = scrub.into_json();
+    if let Some(resumed) = Parsed::<ScrubOrigin>::from_json(json.clone()).ok().and_then(|origin| origin.resumed) {
+        let (percent, began) = (resumed.percent, crate::when::ago(resumed.began_ms));
+        text.insert_str(
+            0,
+            &format!("Resumed at {percent} % a scrub that began {began}. The figures cover the rest.\n"),
+        );
+    }
     if !unsearched.is_empty() {
         json["not_searched"] = serde_json::json!(unsearched);
     }
@@ -339,10 +346,6 @@ fn describe_scrub(scrub: &Scrub, hidden: Option<&HiddenCopies>, style: Style) ->
         counted(report.damaged, "copy", "copies"),
         report.repaired
     )];
-    if let Some(resumed) = scrub.resumed {
-        let (percent, began) = (resumed.percent, crate::when::ago(resumed.began_ms));
-        lines.insert(0, format!("Resumed at {percent} % a scrub that began {began}. The figures cover the rest."));
-    }
     lines.extend(scrub.metadata.iter().map(|checked| {
         let (members, len) = (counted(checked.members.into(), "member", "members"), bytes(checked.bytes));
         format!(

@@ -5,7 +5,9 @@ use std::time::Duration;
 use api::disks::{Disk, DiskState};
 use api::health::{ClusterHealth, HealthState, RegionLoss, RegionLosses};
 use api::mesh::PeerLink;
-use api::status::{Arbiters, GroupSpace, GroupSpaces, LastTakeover, SlowMembers, Status, Takeover, Witness};
+use api::status::{
+    Arbiters, GroupSpace, GroupSpaces, LastTakeover, RepairQueue, RepairWork, SlowMembers, Status, Takeover, Witness,
+};
 use api::targets::Target;
 use client::Parsed;
 use serde::de::DeserializeOwned;
@@ -75,6 +77,7 @@ pub(super) struct View {
     regions: Vec<RegionLoss>,
     spaces: Vec<GroupSpace>,
     takeover: Option<Takeover>,
+    repair_queue: Option<RepairQueue>,
 }
 
 impl View {
@@ -89,6 +92,7 @@ impl View {
             regions: part::<RegionLosses>(document)?.region_losses,
             spaces: part::<GroupSpaces>(document)?.group_space,
             takeover: part::<LastTakeover>(document)?.takeover,
+            repair_queue: part::<RepairWork>(document)?.repair_queue,
         })
     }
 
@@ -200,6 +204,9 @@ fn rows(view: &View, extras: &Extras, verbose: bool, style: Style) -> Vec<(Strin
     // In a cluster, the tables of members and regions need the lines.
     let has_details = verbose || status.members.len() < 2;
     let mut rows = status.health.as_ref().map(|health| super::storage::health_rows(health, style)).unwrap_or_default();
+    if let Some((_, objects)) = rows.iter_mut().find(|(label, _)| label == "objects") {
+        objects.extend(view.repair_queue.iter().flat_map(super::storage::queued).map(|work| format!("; {work}")));
+    }
     let pace = status.health.as_ref().and_then(|health| health.scrub.as_ref());
     if !has_details && pace.is_none_or(|pace| !pace.behind) {
         rows.retain(|(label, _)| label != "scrub");

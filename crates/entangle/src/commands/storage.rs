@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::status::RepairQueue;
 use api::storage::{Archive, Health, NewVault, Placement, PlacementChange, RepairReport, Storage};
 use api::storage::{
     PlacementRequest, Restore, ScrubPace, StorageChange, StorageSettings, VaultChange, VaultName, VaultUpkeep,
@@ -199,12 +200,11 @@ fn restore_progress(restore: &Restore, style: Style) -> String {
 }
 
 /// What waits in the queue of repair, and for how long.
-fn queued(report: &RepairReport) -> impl Iterator<Item = String> + use<> {
-    let work =
-        [(report.repair_bytes, "rebuild", report.repair_seconds), (report.move_bytes, "move", report.queue_seconds)];
-    work.into_iter().filter_map(|(len, verb, seconds)| {
+pub(super) fn queued(queue: &RepairQueue) -> impl Iterator<Item = String> + use<> {
+    let work = [(queue.repair_bytes, "rebuild", queue.repair_seconds), (queue.move_bytes, "move", queue.queue_seconds)];
+    work.into_iter().filter(|(len, ..)| *len > 0).map(|(len, verb, seconds)| {
         let time = seconds.map(|seconds| format!(", about {} left", span(seconds))).unwrap_or_default();
-        Some(format!("{} to {verb}{time}", bytes(len.filter(|len| *len > 0)?)))
+        format!("{} to {verb}{time}", bytes(len))
     })
 }
 
@@ -227,7 +227,6 @@ pub(super) fn health_rows(health: &Health, style: Style) -> Vec<(String, String)
     } else if health.repair.is_some() && !health.repair_is_current {
         state.push_str("; the newest placement is not applied yet");
     }
-    state.extend(health.repair.iter().flat_map(queued).map(|work| format!("; {work}")));
     let mut scrub =
         health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", ago(at)));
     if health.restore.is_some() {

@@ -2,8 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use api::import::{Attributes, Change, Changed, KeyState, Lookup, NewVersion, Page, Upload, Uploads, Version};
+use api::import::{Attributes, Change, Changed, KeyState, Lookup, Page, Version};
 use api::kms::{KmsKey, KmsKeys};
+use api::revivals::{RevivableKey, RevivablePage, StartedUpload, StartedUploads};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use client::{Error, MultipartUpload, Request};
@@ -40,13 +41,14 @@ pub(crate) async fn look_up(job: &Job, keys: Vec<String>) -> Result<Vec<KeyState
     if !job.prepared.exists {
         return Ok(keys.into_iter().map(|key| KeyState { key, ..KeyState::default() }).collect());
     }
-    states(&job.import.target, &job.bucket, keys).await.map_err(Fault::Target)
+    let found = states(&job.import.target, &job.bucket, keys).await.map_err(Fault::Target)?;
+    Ok(found.into_iter().map(|key| key.state).collect())
 }
 
 /// [`look_up`] in a bucket that exists.
-pub(crate) async fn states(target: &Target, bucket: &str, keys: Vec<String>) -> Result<Vec<KeyState>, Error> {
+pub(crate) async fn states(target: &Target, bucket: &str, keys: Vec<String>) -> Result<Vec<RevivableKey>, Error> {
     let lookup = Lookup { keys };
-    let page: Page = call(target, post(bucket, "/lookup", &lookup)?).await?;
+    let page: RevivablePage = call(target, post(bucket, "/lookup", &lookup)?).await?;
     let matches = page.keys.iter().zip(&lookup.keys).all(|(state, key)| state.key == *key);
     if !matches || !(1..=lookup.keys.len()).contains(&page.keys.len()) {
         return Err(Error::Unexpected("a lookup returned other keys".to_owned()));
@@ -83,13 +85,13 @@ pub(crate) async fn records_sources(target: &Target, bucket: &str) -> Result<boo
 }
 
 /// A page without keys, which says what the bucket's groups accept.
-pub(crate) async fn features(target: &Target, bucket: &str) -> Result<Page, Error> {
+pub(crate) async fn features(target: &Target, bucket: &str) -> Result<RevivablePage, Error> {
     // The page after the last character is empty, and so costs nothing.
     call(target, get(&format!("{ROUTE}/{bucket}"), &[("after", "\u{10ffff}")])).await
 }
 
 /// The value of the header that makes a write an import.
-pub(crate) fn import_header(version: &NewVersion) -> Result<HeaderValue, Error> {
+pub(crate) fn import_header(version: &impl Serialize) -> Result<HeaderValue, Error> {
     let json = serde_json::to_vec(version).map_err(|error| Error::Malformed(error.to_string()))?;
     HeaderValue::try_from(BASE64.encode(json)).map_err(|error| Error::Malformed(error.to_string()))
 }
@@ -122,13 +124,13 @@ pub(crate) async fn change(job: &Job, change: &Change) -> Result<String, Fault> 
 }
 
 /// Sends a change, and returns its order key.
-pub(crate) async fn apply(target: &Target, bucket: &str, change: &Change) -> Result<String, Error> {
+pub(crate) async fn apply(target: &Target, bucket: &str, change: &impl Serialize) -> Result<String, Error> {
     call::<Changed>(target, post(bucket, "", change)?).await.map(|changed| changed.order)
 }
 
 /// The first multipart uploads that imports have begun and not finished.
-pub(crate) async fn uploads(target: &Target, bucket: &str) -> Result<Vec<Upload>, Error> {
-    call::<Uploads>(target, get(&format!("{ROUTE}/{bucket}/uploads"), &[])).await.map(|listed| listed.uploads)
+pub(crate) async fn uploads(target: &Target, bucket: &str) -> Result<Vec<StartedUpload>, Error> {
+    call::<StartedUploads>(target, get(&format!("{ROUTE}/{bucket}/uploads"), &[])).await.map(|listed| listed.uploads)
 }
 
 /// Aborts the multipart uploads that an interrupted run has left.
@@ -139,7 +141,7 @@ pub(crate) async fn abort_leftovers(job: &Job) -> Result<(), Fault> {
         if uploads.is_empty() {
             return Ok(());
         }
-        for upload in uploads {
+        for StartedUpload { upload, .. } in uploads {
             let upload = MultipartUpload::new(&job.bucket, &upload.key, &upload.upload_id);
             abort(target, &upload).await.map_err(Fault::Target)?;
         }

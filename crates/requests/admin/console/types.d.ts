@@ -31,11 +31,14 @@ interface RepairReport {
   damaged: number;
   member_bytes: Record<string, number>;
   shard_bytes?: number;
-  repair_bytes?: number;
-  move_bytes?: number;
-  repair_seconds?: number | null;
-  queue_seconds?: number | null;
   running_percent: number | null;
+}
+
+interface RepairQueue {
+  repair_bytes: number;
+  move_bytes: number;
+  repair_seconds: number | null;
+  queue_seconds: number | null;
 }
 
 interface Scrub extends RepairReport {
@@ -216,6 +219,7 @@ interface Status {
   lagging_members?: number[];
   arbiters?: number[];
   region_losses?: RegionLoss[];
+  repair_queue?: RepairQueue;
   group_space?: GroupSpace[];
   ready: boolean;
   reason: string | null;

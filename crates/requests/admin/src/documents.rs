@@ -163,14 +163,24 @@ pub(crate) fn disk(disk: node::DiskStatus) -> api::disks::Disk {
     })
 }
 
-pub(crate) fn scrub(scrub: node::ScrubStatus, health: node::ClusterHealth) -> storage::Scrub {
+/// The response of the route `scrub`.
+#[derive(serde::Serialize)]
+pub(crate) struct NativeScrub {
+    #[serde(flatten)]
+    scrub: storage::Scrub,
+    #[serde(flatten)]
+    origin: storage::ScrubOrigin,
+}
+
+pub(crate) fn scrub(scrub: node::ScrubStatus, health: node::ClusterHealth) -> NativeScrub {
     let node::ScrubStatus { began_ms, scope, resumed, done, error, findings } = scrub;
-    storage::Scrub {
+    let mut origin = storage::ScrubOrigin::default();
+    origin.resumed = resumed.map(|(began_ms, percent)| storage::ResumedScrub { began_ms, percent });
+    let scrub = storage::Scrub {
         began_ms,
         scope,
         done,
         error,
-        resumed: resumed.map(|(began_ms, percent)| storage::ResumedScrub { began_ms, percent }),
         report: repair_report(findings.report),
         objects: findings.objects.into_iter().map(affected_object).collect(),
         problems: findings.problems.into_iter().collect(),
@@ -178,7 +188,19 @@ pub(crate) fn scrub(scrub: node::ScrubStatus, health: node::ClusterHealth) -> st
         metadata: findings.metadata.map(
             |of| convert!(of, node::MetadataTotals => storage::MetadataCheck { members, bytes, damaged, repaired }),
         ),
-    }
+    };
+    NativeScrub { scrub, origin }
+}
+
+pub(crate) fn repair_work(report: Option<node::RepairReport>) -> status::RepairWork {
+    let mut work = status::RepairWork::default();
+    work.repair_queue = report.and_then(|report| report.remaining).map(|remaining| {
+        let mut queue = status::RepairQueue::default();
+        (queue.repair_bytes, queue.move_bytes) = (remaining.repair_len, remaining.move_len);
+        (queue.repair_seconds, queue.queue_seconds) = (remaining.repair_seconds, remaining.seconds);
+        queue
+    });
+    work
 }
 
 pub(crate) fn autopilot_status(status: node::AutopilotStatus) -> autopilot::AutopilotStatus {
@@ -229,13 +251,12 @@ fn counters(counters: MetricsSnapshot) -> status::Counters {
         fetched_state_bytes, ordered_reads, leased_reads, quorum_reads, forwarded_writes, suspicions, false_suspicions,
         expired_versions, expired_uploads, expiries_refused, contradictions,
         taken_over_writes: Some(taken_over_writes),
-        listed_prefixes: Some(listed_prefixes),
         shed_writes: Some(shed_writes),
         queued_writes: Some(queued_writes),
         writes: convert!(writes, WriteSteps => status::WriteSteps {
             count, slow, unstable, propose_us, quorum_us, commit_us, stability_us, ack_us,
         }),
-    } without overlapped_writes, late_bodies, overtaken_writes)
+    } without listed_prefixes, overlapped_writes, late_bodies, overtaken_writes)
 }
 
 fn repair_report(report: node::RepairReport) -> storage::RepairReport {
@@ -261,9 +282,8 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         shard_bytes,
         restoring,
         restoring_bytes,
-        remaining,
+        remaining: _,
     } = report;
-    let remaining = remaining.unwrap_or_default();
     let member_bytes = member_bytes.into_iter().map(|(replica, bytes)| (replica.to_string(), bytes)).collect();
     storage::RepairReport {
         checked_ms,
@@ -282,10 +302,6 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         shard_bytes: Some(shard_bytes.unwrap_or(0)),
         restoring: Some(restoring.unwrap_or(0)),
         restoring_bytes: Some(restoring_bytes.unwrap_or(0)),
-        repair_bytes: Some(remaining.repair_len),
-        move_bytes: Some(remaining.move_len),
-        repair_seconds: remaining.repair_seconds,
-        queue_seconds: remaining.seconds,
         running_percent,
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::health::RegionLosses;
 use api::host::NodeHost;
 use api::mesh::Mesh;
-use api::status::{Arbiters, GroupSpaces, LastTakeover, SlowMembers, Status, Takeover};
+use api::status::{Arbiters, GroupSpaces, LastTakeover, RepairWork, SlowMembers, Status, Takeover};
 use api::tokens::Gateways;
 use catalog::rows::TakeoverRow;
 use node::Node;
@@ -86,6 +86,8 @@ pub(crate) struct NativeStatus {
     #[serde(flatten)]
     origin: LastTakeover,
     #[serde(flatten)]
+    repair: RepairWork,
+    #[serde(flatten)]
     host: NodeHost,
 }
 
@@ -95,8 +97,8 @@ impl NativeStatus {
         let mut slow = SlowMembers::default();
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
         slow.lagging_members.extend(node.lagging_members().iter().map(|member| member.0));
-        let (health, mut regions, mut spaces) =
-            (node.health().cluster, RegionLosses::default(), GroupSpaces::default());
+        let node::HealthStatus { cluster: health, repair, .. } = node.health();
+        let (mut regions, mut spaces) = (RegionLosses::default(), GroupSpaces::default());
         regions.region_losses.extend(health.region_losses().into_iter().map(documents::region_loss));
         spaces.group_space.extend(health.groups.into_iter().filter_map(documents::group_space));
         let mut roles = Arbiters::default();
@@ -105,7 +107,7 @@ impl NativeStatus {
         origin.takeover = node.takeover().ok().flatten().map(takeover);
         let mut host = NodeHost::default();
         host.host = Some(report.read());
-        Self { status, host, origin, slow, regions, roles, spaces }
+        Self { status, host, origin, slow, regions, roles, spaces, repair: documents::repair_work(repair) }
     }
 }
 

@@ -32,9 +32,6 @@ pub struct NewVersion {
     /// The name of the store that it comes from. Since 0.4.0; see [`Page::records_sources`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Write it even if a client has deleted the key or versions of it. Since 0.6.0; see [`Page::allows_revivals`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub revives: bool,
     /// Its tags and locks.
     #[serde(default)]
     pub attributes: Attributes,
@@ -108,7 +105,7 @@ pub struct Lookup {
 }
 
 /// The response of `GET imports/BUCKET` and of a lookup. A lookup of keys with many versions returns only the first ones.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Page {
     /// The keys, in the order of the lookup or in byte order.
     pub keys: Vec<KeyState>,
@@ -117,9 +114,6 @@ pub struct Page {
     /// In a listing: the bucket accepts [`NewVersion::source`], which needs cluster version 7. Since 0.4.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records_sources: Option<bool>,
-    /// In a listing: the bucket accepts [`NewVersion::revives`], which needs cluster version 9. Since 0.6.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub allows_revivals: Option<bool>,
 }
 
 /// A key with its versions.
@@ -133,9 +127,6 @@ pub struct KeyState {
     pub truncated: bool,
     /// If clients have removed or replaced imported versions: the latest `Last-Modified` among those.
     pub removed_until_ms: Option<u64>,
-    /// A restore has written to the key since the last such removal. Since 0.6.0.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub revived: bool,
 }
 
 /// A version or a delete marker.
@@ -180,7 +171,4 @@ pub struct Upload {
     pub key: String,
     /// The upload ID.
     pub upload_id: String,
-    /// The version that its completion writes. Since 0.6.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub version: Option<NewVersion>,
 }

@@ -37,6 +37,7 @@ pub mod moves;
 pub mod objects;
 pub mod plan;
 pub mod replication;
+pub mod revivals;
 pub mod seal;
 pub mod snapshots;
 pub mod status;

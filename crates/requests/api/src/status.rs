@@ -178,6 +178,29 @@ pub struct GroupSpace {
     pub rebuild_shortfall_bytes: Option<u64>,
 }
 
+/// What repair has left to do. Parse it from the same JSON as [`Status`]. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RepairWork {
+    /// Absent if the queue is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair_queue: Option<RepairQueue>,
+}
+
+/// The queue of background repair. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RepairQueue {
+    /// The bytes of the chunks that wait for more redundancy.
+    pub repair_bytes: u64,
+    /// The bytes of the chunks that wait to be moved or recoded.
+    pub move_bytes: u64,
+    /// The estimated time until `repair_bytes` are done; `null` until a rate is known.
+    pub repair_seconds: Option<u64>,
+    /// The estimated time until the queue is empty.
+    pub queue_seconds: Option<u64>,
+}
+
 /// The members that are arbiters. Parse it from the same JSON as [`Status`]. Since 0.5.0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -283,8 +306,6 @@ pub struct Counters {
     pub placed_bytes: u64,
     /// Unreferenced bodies removed.
     pub collected_bodies: u64,
-    /// Prefixes, each a 256th of the stored chunks, that garbage collection has listed. Since 0.6.0.
-    pub listed_prefixes: Option<u64>,
     /// Snapshots installed.
     pub installed_states: u64,
     /// Bytes of snapshots fetched.

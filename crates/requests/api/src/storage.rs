@@ -292,14 +292,6 @@ pub struct RepairReport {
     pub restoring: Option<u64>,
     /// The part of `bytes` that is theirs. Since 0.4.0.
     pub restoring_bytes: Option<u64>,
-    /// The bytes of the chunks that wait in the queue for more redundancy. Since 0.6.0, like the next three.
-    pub repair_bytes: Option<u64>,
-    /// The bytes of the chunks that wait to be moved or recoded.
-    pub move_bytes: Option<u64>,
-    /// The estimated time until `repair_bytes` are done; `null` until a rate is known.
-    pub repair_seconds: Option<u64>,
-    /// The estimated time until the queue is empty.
-    pub queue_seconds: Option<u64>,
 }
 
 /// A vault, and a node's traffic with it since the node's start.
@@ -433,7 +425,13 @@ pub struct Scrub {
     pub health: Option<crate::health::ClusterHealth>,
     /// The check of the members' states and ledgers, once it has ended. Since 0.4.0.
     pub metadata: Option<MetadataCheck>,
-    /// Present if it continues an interrupted scrub. The totals then cover only the rest. Since 0.6.0.
+}
+
+/// Parse it from the same JSON as [`Scrub`]. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScrubOrigin {
+    /// Present if the scrub continues an interrupted one. The totals then cover only the rest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resumed: Option<ResumedScrub>,
 }

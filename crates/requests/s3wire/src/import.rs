@@ -1,6 +1,7 @@
 //! Converts the requests of an import into the types of commands.
 
 use api::import::{self, IMPORT_HEADER, NewVersion};
+use api::revivals::RevivingVersion;
 use http::HeaderMap;
 use s3s::{S3Result, s3_error};
 use types::OrderKey;
@@ -17,10 +18,10 @@ pub fn of_headers(headers: &HeaderMap) -> S3Result<Option<Attributes>> {
     let Some(value) = find(headers, IMPORT_HEADER) else { return Ok(None) };
     let json = base64_simd::STANDARD.decode_to_vec(value.as_bytes());
     let json = json.map_err(|_| s3_error!(InvalidArgument, "{IMPORT_HEADER} is not base64."))?;
-    let mut version: NewVersion = serde_json::from_slice(&json)
+    let RevivingVersion { mut version, revives, .. } = serde_json::from_slice(&json)
         .map_err(|error| s3_error!(InvalidArgument, "{IMPORT_HEADER} is not a valid version: {error}"))?;
     let given = attributes(core::mem::take(&mut version.attributes));
-    Ok(Some(Attributes { imported: Some(Box::new(imported(version)?)), ..given }))
+    Ok(Some(Attributes { imported: Some(Box::new(imported(version, revives)?)), ..given }))
 }
 
 /// An import is administration, which a gateway forwards only if it was started to.
@@ -36,8 +37,8 @@ pub fn refuse_through_gateway(headers: &HeaderMap, forwarded: Option<&Forwarded>
 }
 
 /// The origin and the conditions of a new version.
-pub fn imported(version: NewVersion) -> S3Result<Imported> {
-    let NewVersion { source_version_id, modified_ms, etag, verify_etag, follows, source, revives, .. } = version;
+pub fn imported(version: NewVersion, revives: bool) -> S3Result<Imported> {
+    let NewVersion { source_version_id, modified_ms, etag, verify_etag, follows, source, .. } = version;
     let origin = Origin { version: source_version_id.filter(|id| id != "null"), modified_ms };
     let follows = follows.as_deref().map(order).transpose()?;
     Ok(Imported { origin, etag, verify_etag, follows, source, revives, ..Imported::default() })

@@ -5,6 +5,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use api::import::{KEY_VERSIONS_MAX, KeyState, Retention, Version};
+use api::revivals::RevivableKey;
 use client::{Cursor, Error, List, ListedObject};
 use http::Method;
 use recovery::repository::History;
@@ -57,7 +58,7 @@ impl<'a> Listing<'a> {
 }
 
 /// Adds their locks to the versions whose rows in the backup are locked.
-pub(super) async fn read_locks(target: &Target<'_>, history: &History, state: &mut KeyState) -> Result<(), Error> {
+pub(super) async fn read_locks(target: &Target<'_>, history: &History, state: &mut RevivableKey) -> Result<(), Error> {
     let mut rows = HashMap::new();
     for (row, held) in history.versions.iter().zip(Plan::of_listing(&history.versions, state, Revive::Nothing).held) {
         if let Held::Version(version) = held {

@@ -8,7 +8,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use api::import::{KeyState, Version};
+use api::import::Version;
+use api::revivals::RevivableKey;
 use catalog::rows::ObjectRow;
 
 use super::outcome::Reason;
@@ -61,12 +62,12 @@ pub(super) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// `rows` are oldest first, and not empty. `source` is the source name of this run's writes.
-    pub(super) fn of(rows: &[ObjectRow], state: &'a KeyState, source: &str, revive: Revive) -> Self {
+    pub(super) fn of(rows: &[ObjectRow], state: &'a RevivableKey, source: &str, revive: Revive) -> Self {
         Self::matched(rows, state).decide(rows, state, source, revive)
     }
 
     /// The plan for plain writes, from a listing that has no names.
-    pub(super) fn of_listing(rows: &[ObjectRow], state: &'a KeyState, revive: Revive) -> Self {
+    pub(super) fn of_listing(rows: &[ObjectRow], state: &'a RevivableKey, revive: Revive) -> Self {
         Self::listed(rows, state).decide(rows, state, "", revive)
     }
 
@@ -74,7 +75,7 @@ impl<'a> Plan<'a> {
         Self { held: vec![Held::Nothing; rows.len()], position: None, is_lookalike: false, action: Action::Done }
     }
 
-    fn decide(mut self, rows: &[ObjectRow], state: &'a KeyState, source: &str, revive: Revive) -> Self {
+    fn decide(mut self, rows: &[ObjectRow], state: &'a RevivableKey, source: &str, revive: Revive) -> Self {
         let newest = rows.len() - 1;
         let may_be_unfinished = self.is_lookalike && self.position.is_some_and(|at| at < newest);
         self.action = match state.versions.first() {
@@ -94,7 +95,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Matches originals by their IDs.
-    fn listed(rows: &[ObjectRow], state: &'a KeyState) -> Self {
+    fn listed(rows: &[ObjectRow], state: &'a RevivableKey) -> Self {
         let by_id: HashMap<_, _> = rows.iter().enumerate().map(|(at, row)| (row.version_text(), at)).collect();
         let (mut plan, mut lookalikes) = (Self::empty(rows), Lookalikes::new(rows));
         for version in state.versions.iter().rev() {
@@ -111,7 +112,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Matches originals and imported copies by their names.
-    fn matched(rows: &[ObjectRow], state: &'a KeyState) -> Self {
+    fn matched(rows: &[ObjectRow], state: &'a RevivableKey) -> Self {
         let (mut by_name, mut by_order) = (HashMap::<_, VecDeque<usize>>::new(), HashMap::new());
         for (at, row) in rows.iter().enumerate() {
             by_name.entry((name(row), row.modified_ms())).or_default().push_back(at);
@@ -141,7 +142,7 @@ impl<'a> Plan<'a> {
     }
 
     /// An object is only ever covered by the restore that wrote it.
-    fn under_object(&mut self, rows: &[ObjectRow], state: &KeyState, current: &'a Version, source: &str) -> Action {
+    fn under_object(&mut self, rows: &[ObjectRow], state: &RevivableKey, current: &'a Version, source: &str) -> Action {
         let newest = rows.len() - 1;
         // An older row may have the same ETag as the newest.
         let unfinished = self.position.map(|at| at + 1).filter(|next| *next <= newest);
@@ -158,7 +159,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Writes what follows the newest object that the target has. If that is the newest row, it is written again.
-    fn under_marker(&self, rows: &[ObjectRow], state: &KeyState, source: &str, revive: Revive) -> Action {
+    fn under_marker(&self, rows: &[ObjectRow], state: &RevivableKey, source: &str, revive: Revive) -> Action {
         let is_held_object = |(row, held): (&ObjectRow, &Held<'_>)| !row.marker && matches!(held, Held::Version(_));
         let next = rows.iter().zip(&self.held).rposition(is_held_object).map_or(0, |at| at + 1).min(rows.len() - 1);
         let is_own = state.versions.first().and_then(|current| self.restorer(rows, current)) == Some(source);
@@ -252,7 +253,7 @@ fn has_bytes_of(row: &ObjectRow, object: &Version) -> bool {
 }
 
 /// Whether a client may have removed restored copies of these rows, so that their absence is no sign of an interruption.
-fn may_have_removed(state: &KeyState, rows: &[ObjectRow]) -> bool {
+fn may_have_removed(state: &RevivableKey, rows: &[ObjectRow]) -> bool {
     let until_ms = state.removed_until_ms.filter(|_| !state.revived);
     until_ms.is_some_and(|until_ms| rows.iter().any(|row| row.modified_ms() <= until_ms))
 }

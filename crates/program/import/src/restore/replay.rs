@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::ready;
 
-use api::import::{KeyState, NewVersion};
+use api::import::NewVersion;
+use api::revivals::{RevivableKey, RevivingVersion};
 use catalog::rows::ObjectRow;
 use client::Error;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -69,7 +70,7 @@ async fn next_batch(
     histories: &mut Histories<'_>,
     target: &Target<'_>,
     listing: Option<&mut Listing<'_>>,
-) -> Result<Vec<(History, KeyState)>, RestoreError> {
+) -> Result<Vec<(History, RevivableKey)>, RestoreError> {
     let (mut batch, mut versions, mut states) = (Vec::new(), 0, Vec::new());
     while versions < LOOKUP_VERSIONS
         && let Some(history) = histories.next().await?
@@ -79,7 +80,7 @@ async fn next_batch(
     }
     if let Some(listing) = listing {
         for history in &batch {
-            states.push(listing.state(&history.key).await?);
+            states.push(RevivableKey::new(listing.state(&history.key).await?, false));
         }
     }
     while states.len() < batch.len() {
@@ -128,7 +129,7 @@ enum Halt {
 
 impl Replay<'_> {
     /// No later run can continue a key of plain writes, so an error does not cancel the other keys that have begun.
-    async fn step(&self, next: Result<(History, KeyState), RestoreError>) -> Result<(), RestoreError> {
+    async fn step(&self, next: Result<(History, RevivableKey), RestoreError>) -> Result<(), RestoreError> {
         let ended = match next {
             Ok((history, state)) => Box::pin(self.key(history, state)).await,
             Err(error) => Err(error),
@@ -143,7 +144,7 @@ impl Replay<'_> {
         }
     }
 
-    async fn key(&self, history: History, mut state: KeyState) -> Result<(), RestoreError> {
+    async fn key(&self, history: History, mut state: RevivableKey) -> Result<(), RestoreError> {
         let (target, rows) = (self.target, &history.versions);
         let (mut fates, mut revive, mut conflicts) = (Fates::new(), self.destination.revive, 0);
         let (mut attempted, is_plain) = (None::<usize>, self.destination.is_plain());
@@ -196,7 +197,7 @@ impl Replay<'_> {
     async fn write(
         &self,
         History { key, versions: rows }: &History,
-        (plan, state): (&Plan<'_>, &KeyState),
+        (plan, state): (&Plan<'_>, &RevivableKey),
         from: usize,
         fates: &mut Fates,
     ) -> Result<(), Halt> {
@@ -223,11 +224,14 @@ impl Replay<'_> {
                 modified_ms: row.modified_ms(),
                 follows: top.as_ref().and_then(|top| top.order.clone()),
                 source: Some(self.source_name.clone()),
-                revives,
                 ..NewVersion::default()
             };
             let halt = |error| Halt::of(error, at, (key, row), is_plain);
-            let (order, fate) = match self.copy(key, row, marker.clone(), current).await.map_err(halt)? {
+            let (order, fate) = match self
+                .copy(key, row, RevivingVersion::new(marker.clone(), revives), current)
+                .await
+                .map_err(halt)?
+            {
                 Ok(order) => (order, Fate::Written),
                 Err(reason) if needs_no_marker || !self.destination.is_versioned => {
                     fates.insert(at, Fate::Skipped(reason));
@@ -236,6 +240,7 @@ impl Replay<'_> {
                 // A delete marker takes its place, so that an older version does not pass for the current one.
                 Err(reason) => {
                     let stand_in = NewVersion { source_version_id: Some(plan::stand_in_name(row)), ..marker };
+                    let stand_in = RevivingVersion::new(stand_in, revives);
                     (self.transfer.marker(key, stand_in, current).await.map_err(halt)?, Fate::Skipped(reason))
                 }
             };
@@ -254,7 +259,7 @@ impl Replay<'_> {
         &self,
         key: &str,
         row: &ObjectRow,
-        version: NewVersion,
+        mut version: RevivingVersion,
         current: Option<&str>,
     ) -> Result<Result<Option<String>, Reason>, RestoreError> {
         if row.marker {
@@ -264,7 +269,7 @@ impl Replay<'_> {
             return Ok(Err(Reason::CustomerKey));
         }
         let attributes = headers::tags_and_locks(row, self.destination.locks);
-        let version = NewVersion { etag: Some(row.etag()), attributes, ..version };
+        (version.version.etag, version.version.attributes) = (Some(row.etag()), attributes);
         let may_skip = self.destination.options.without_bodies;
         match Box::pin(self.transfer.version(key, row, &version, current)).await {
             Err(RestoreError::Backup(RepositoryError::Damaged(_))) if may_skip => Ok(Err(Reason::Damaged)),
@@ -274,7 +279,7 @@ impl Replay<'_> {
     }
 
     /// Counts every row of a key once.
-    fn record(&self, history: &History, (plan, state): (&Plan<'_>, &KeyState), fates: &Fates) {
+    fn record(&self, history: &History, (plan, state): (&Plan<'_>, &RevivableKey), fates: &Fates) {
         let (mut outcome, observer) = (self.outcome.borrow_mut(), self.target.observer);
         let is_plain = self.destination.is_plain();
         let is_unknown =

@@ -3,7 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-use api::import::{Change, IMPORT_HEADER, NewVersion, Upload};
+use api::import::IMPORT_HEADER;
+use api::revivals::{RevivingChange, RevivingVersion, StartedUpload};
 use catalog::rows::ObjectRow;
 use client::{Cursor, Error, List, MultipartUpload, Refused, Request, Response};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -33,7 +34,7 @@ pub(super) struct Transfer<'a> {
     is_plain: bool,
     streams: Semaphore,
     /// The multipart uploads that earlier runs of this restore have left, and this one has not continued.
-    leftovers: RefCell<Vec<Upload>>,
+    leftovers: RefCell<Vec<StartedUpload>>,
     /// Multipart versions whose checksum could not be kept.
     pub(super) without_checksum: Cell<u64>,
 }
@@ -52,8 +53,8 @@ impl<'a> Transfer<'a> {
         } else {
             target.retry(|| cluster::uploads(&target.cluster, target.bucket)).await?
         };
-        leftovers.retain(|upload| {
-            let name = upload.version.as_ref().and_then(|version| version.source.as_deref());
+        leftovers.retain(|StartedUpload { upload, version, .. }| {
+            let name = version.as_ref().and_then(|requested| requested.version.source.as_deref());
             name == Some(source_name.as_str()) && upload.key.starts_with(source.prefix())
         });
         let (streams, leftovers) = (Semaphore::new(STREAMS_MAX), RefCell::new(leftovers));
@@ -66,7 +67,7 @@ impl<'a> Transfer<'a> {
         &self,
         key: &str,
         row: &ObjectRow,
-        version: &NewVersion,
+        version: &RevivingVersion,
         current: Option<&str>,
     ) -> Result<Option<String>, RestoreError> {
         let mut parts = self.source.parts(key, row).await?;
@@ -78,7 +79,7 @@ impl<'a> Transfer<'a> {
         }
         let mut headers = headers::of_version(row)?;
         let condition = if self.is_plain {
-            headers.extend(headers::of_attributes(&version.attributes)?);
+            headers.extend(headers::of_attributes(&version.version.attributes)?);
             headers::condition(current)?
         } else {
             headers.insert(IMPORT_HEADER, cluster::import_header(version)?);
@@ -123,7 +124,7 @@ impl<'a> Transfer<'a> {
     pub(super) async fn marker(
         &self,
         key: &str,
-        version: NewVersion,
+        version: RevivingVersion,
         current: Option<&str>,
     ) -> Result<Option<String>, RestoreError> {
         if self.is_plain {
@@ -133,24 +134,24 @@ impl<'a> Transfer<'a> {
             self.target.send(delete).await?;
             return Ok(None);
         }
-        let (target, change) = (self.target, Change::Marker { key: key.to_owned(), version });
+        let (target, change) = (self.target, RevivingChange::Marker { key: key.to_owned(), version });
         Ok(Some(target.retry(|| cluster::apply(&target.cluster, target.bucket, &change)).await?))
     }
 
     /// Aborts the uploads of earlier runs that this one had no use for.
     pub(super) async fn abort_leftovers(&self) -> Result<(), RestoreError> {
-        for Upload { key, upload_id, .. } in self.leftovers.take() {
-            let upload = MultipartUpload::new(self.target.bucket, &key, &upload_id);
+        for StartedUpload { upload, .. } in self.leftovers.take() {
+            let upload = MultipartUpload::new(self.target.bucket, &upload.key, &upload.upload_id);
             self.target.retry(|| cluster::abort(&self.target.cluster, &upload)).await?;
         }
         Ok(())
     }
 
     /// The upload that an earlier run has started for exactly this write.
-    fn take_leftover(&self, key: &str, version: &NewVersion) -> Option<MultipartUpload> {
+    fn take_leftover(&self, key: &str, version: &RevivingVersion) -> Option<MultipartUpload> {
         let mut leftovers = self.leftovers.borrow_mut();
-        let at = leftovers.iter().position(|upload| upload.key == key && upload.version.as_ref() == Some(version))?;
-        Some(MultipartUpload::new(self.target.bucket, key, &leftovers.swap_remove(at).upload_id))
+        let at = leftovers.iter().position(|left| left.upload.key == key && left.version.as_ref() == Some(version))?;
+        Some(MultipartUpload::new(self.target.bucket, key, &leftovers.swap_remove(at).upload.upload_id))
     }
 
     /// The ETags of an upload's parts, by their numbers.

@@ -30,7 +30,7 @@ const AFFECTED_MAX = 100;
 /** @param {View} view */
 export function storagePage({ session, signal }) {
   const draw = async () => {
-    const { health } = await status();
+    const { health, repair_queue: queue } = await status();
     const repair = health.repair?.checked_ms ? health.repair : undefined;
     return [
       h(
@@ -40,7 +40,7 @@ export function storagePage({ session, signal }) {
         stat(
           "Too few copies",
           count(repair?.under_replicated),
-          queued(repair) || (repair?.moving ? `${count(repair.moving)} more are moving` : "repaired automatically"),
+          queued(queue) || (repair?.moving ? `${count(repair.moving)} more are moving` : "repaired automatically"),
         ),
         stat("Unavailable", count(repair?.unavailable), "no reachable copy"),
         stat("Lost", count(repair?.lost), "no good copy anywhere"),
@@ -473,12 +473,12 @@ export function editPlacement(storage, bucket) {
 
 /**
  * What waits in the queue of repair, and for how long.
- * @param {RepairReport | null | undefined} repair
+ * @param {RepairQueue | undefined} queue
  */
-function queued(repair) {
+function queued(queue) {
   /** @type {(size: number | undefined, verb: string, seconds: number | null | undefined) => string[]} */
   const work = (size, verb, seconds) =>
     size ? [`${bytes(size)} to ${verb}${seconds == null ? "" : `, about ${duration(seconds)} left`}`] : [];
-  const rebuilds = work(repair?.repair_bytes, "rebuild", repair?.repair_seconds);
-  return [...rebuilds, ...work(repair?.move_bytes, "move", repair?.queue_seconds)].join("; ");
+  const rebuilds = work(queue?.repair_bytes, "rebuild", queue?.repair_seconds);
+  return [...rebuilds, ...work(queue?.move_bytes, "move", queue?.queue_seconds)].join("; ");
 }

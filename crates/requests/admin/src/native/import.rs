@@ -5,9 +5,10 @@ mod shards;
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext, reads};
 use api::import::{
-    Attributes, Change, Changed, KEY_VERSIONS_MAX, KeyState, LOOKUP_KEYS_MAX, Lookup, NewVersion, Page, Retention,
-    Upload, Uploads, Version,
+    Attributes, Change, Changed, KEY_VERSIONS_MAX, KeyState, LOOKUP_KEYS_MAX, Lookup, NewVersion, Retention, Upload,
+    Version,
 };
+use api::revivals::{RevivableKey, RevivablePage, RevivingChange, RevivingVersion, StartedUpload, StartedUploads};
 use catalog::import::{LOGIC_WITH_IMPORTS, LOGIC_WITH_REVIVALS, LOGIC_WITH_SOURCES};
 use catalog::query::{self, ListUploads, ListVersions};
 use catalog::rows::{BucketRow, ObjectRow};
@@ -55,7 +56,9 @@ impl NativeRoutes {
                 let records_sources = Some(self.node.cluster_version() >= LOGIC_WITH_SOURCES);
                 let allows_revivals = Some(self.node.cluster_version() >= LOGIC_WITH_REVIVALS);
                 self.read_import(bucket, move |state, bucket| {
-                    Ok(Page { records_sources, allows_revivals, ..list(state, bucket, &prefix, after.as_deref())? })
+                    let mut page = list(state, bucket, &prefix, after.as_deref())?;
+                    (page.records_sources, page.allows_revivals) = (records_sources, allows_revivals);
+                    Ok(page)
                 })
                 .await
             }
@@ -67,10 +70,8 @@ impl NativeRoutes {
                 if let Some(shards) = shards {
                     return json(StatusCode::OK, &shards.look_up(keys).await?);
                 }
-                self.read_import(bucket, |state, bucket| {
-                    Ok(Page { keys: look_up(state, bucket, keys)?, ..Page::default() })
-                })
-                .await
+                self.read_import(bucket, |state, bucket| Ok(RevivablePage::new(look_up(state, bucket, keys)?, None)))
+                    .await
             }
             (Method::GET, "uploads") => match shards {
                 Some(shards) => json(StatusCode::OK, &shards.uploads().await?),
@@ -98,9 +99,16 @@ impl NativeRoutes {
     }
 
     async fn change_import(&self, context: &RequestContext, bucket: &str) -> S3Result<S3Response<Body>> {
-        let (key, action, change) = match document(context, ("change", SMALL_DOCUMENT_LEN_MAX))? {
+        let kind = ("change", SMALL_DOCUMENT_LEN_MAX);
+        let (change, revives) = match document(context, kind) {
+            Ok(RevivingChange::Marker { key, version }) => {
+                (Change::Marker { key, version: version.version }, version.revives)
+            }
+            Err(_) => (document(context, kind)?, false),
+        };
+        let (key, action, change) = match change {
             Change::Marker { key, version } => {
-                (key, Action::DeleteObject, ImportChange::Marker(import::imported(version)?))
+                (key, Action::DeleteObject, ImportChange::Marker(import::imported(version, revives)?))
             }
             Change::Update { key, order, attributes } => {
                 let types::attributes::Attributes { tags, retention, legal_hold, .. } = import::attributes(attributes);
@@ -160,7 +168,7 @@ fn list(
     bucket: (&str, &BucketRow),
     prefix: &str,
     key_after: Option<&str>,
-) -> Result<Page, ReadError> {
+) -> Result<RevivablePage, ReadError> {
     let list = ListVersions { bucket: bucket.0, prefix, key_after, max: LIST_PAGE_MAX, ..ListVersions::default() };
     let page = query::list_versions(state, &list)?;
     let names: Vec<String> = page.versions.into_iter().filter(|entry| entry.is_latest).map(|entry| entry.key).collect();
@@ -169,21 +177,25 @@ fn list(
     let cut_after = keys.last().filter(|_| keys.len() < listed).map(|last| last.key.clone());
     let next = cut_after.or(page.next.map(|next| next.key));
     keys.retain(|key| key.versions.iter().any(|version| version.source_version_id.is_some()));
-    Ok(Page { keys, next, ..Page::default() })
+    Ok(RevivablePage::new(keys, next))
 }
 
-fn look_up(state: &dyn StateRead, bucket: (&str, &BucketRow), keys: Vec<String>) -> Result<Vec<KeyState>, ReadError> {
+fn look_up(
+    state: &dyn StateRead,
+    bucket: (&str, &BucketRow),
+    keys: Vec<String>,
+) -> Result<Vec<RevivableKey>, ReadError> {
     let (mut states, mut versions) = (Vec::new(), 0);
     for key in keys {
         let found = catalog::import::key_state(state, bucket, &key, KEY_VERSIONS_MAX)?;
         versions += found.versions.len();
-        states.push(KeyState {
+        let described = KeyState {
             key,
             versions: found.versions.iter().map(describe).collect(),
             truncated: found.is_truncated,
             removed_until_ms: found.removed_until_ms,
-            revived: found.is_revived,
-        });
+        };
+        states.push(RevivableKey::new(described, found.is_revived));
         if versions >= PAGE_VERSIONS {
             break;
         }
@@ -217,33 +229,33 @@ fn tags_and_locks(stored: &types::attributes::Attributes) -> Attributes {
 }
 
 /// What the import header said when an upload with these attributes was started. `None` for a client's upload.
-fn requested_version(stored: &types::attributes::Attributes) -> Option<NewVersion> {
+fn requested_version(stored: &types::attributes::Attributes) -> Option<RevivingVersion> {
     let imported = stored.imported.as_deref()?;
-    Some(NewVersion {
+    let version = NewVersion {
         source_version_id: imported.origin.version.clone(),
         modified_ms: imported.origin.modified_ms,
         etag: imported.etag.clone(),
         verify_etag: imported.verify_etag,
         follows: imported.follows.map(|order| order.to_hex()),
         source: imported.source.clone(),
-        revives: imported.revives,
         attributes: tags_and_locks(stored),
-    })
+    };
+    Some(RevivingVersion::new(version, imported.revives))
 }
 
-fn uploads(state: &dyn StateRead, bucket: &str) -> Result<Uploads, ReadError> {
+fn uploads(state: &dyn StateRead, bucket: &str) -> Result<StartedUploads, ReadError> {
     let (mut uploads, mut after) = (Vec::new(), None::<(String, _)>);
     loop {
         let (key_after, upload_after) = after.as_ref().map_or((None, None), |(key, id)| (Some(key.as_str()), *id));
         let list = ListUploads { bucket, prefix: "", delimiter: "", key_after, upload_after, max: LIST_PAGE_MAX };
         let page = query::list_uploads(state, &list)?;
         uploads.extend(page.uploads.into_iter().filter_map(|entry| {
-            let version = Some(requested_version(&entry.row.attributes)?);
-            Some(Upload { key: entry.key, upload_id: entry.upload.to_hex(), version })
+            let version = requested_version(&entry.row.attributes)?;
+            Some(StartedUpload::new(Upload { key: entry.key, upload_id: entry.upload.to_hex() }, version))
         }));
         after = page.next;
         if after.is_none() || uploads.len() >= LIST_PAGE_MAX {
-            return Ok(Uploads { uploads });
+            return Ok(uploads.into());
         }
     }
 }

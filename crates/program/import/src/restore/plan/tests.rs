@@ -40,8 +40,8 @@ fn rows(letters: &str) -> Vec<ObjectRow> {
 
 /// Words are oldest first. `oN` is the original of row N, `cN` this restore's copy, `eN` that of an earlier backup, `aN` a second
 /// copy and `sN` a stand-in. `+X` is a local write of the letter X. `!N` is a tombstone up to row N, and `?N` a revived one.
-fn state(rows: &[ObjectRow], words: &str) -> KeyState {
-    let mut state = KeyState::default();
+fn state(rows: &[ObjectRow], words: &str) -> RevivableKey {
+    let mut state = RevivableKey::default();
     for (word, ms) in words.split_whitespace().zip(100..) {
         let (kind, rest) = word.split_at(1);
         let row =
@@ -61,7 +61,7 @@ fn state(rows: &[ObjectRow], words: &str) -> KeyState {
             "a" => copy(copy_name(&row, Held::Version(&local), false), SOURCE),
             "s" => Version { marker: true, ..copy(Some(stand_in_name(&row)), SOURCE) },
             "!" | "?" => {
-                (state.removed_until_ms, state.revived) = (Some(modified_ms), kind == "?");
+                (state.state.removed_until_ms, state.revived) = (Some(modified_ms), kind == "?");
                 continue;
             }
             _ => local,
