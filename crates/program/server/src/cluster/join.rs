@@ -1,6 +1,7 @@
 //! The joining node's side of a join: presents a token, and stores the identity and keys that it receives.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
@@ -16,6 +17,11 @@ use super::handshake::{Introduction, OWN_SEAL, Welcome};
 use super::record::Record;
 use super::{ClusterError, name_in};
 use crate::config::ServerConfig;
+
+/// Well below the time after which a silent job counts as stalled.
+const REPORT_WAIT_EVERY: Duration = Duration::from_secs(30);
+const WAITS_FOR_MEMBER: &str =
+    "a member is adding this node, and then gives the large objects the copies that they need";
 
 /// Joins the token's cluster with the node that `config` describes, unless the node has joined it before. The default
 /// `name` is derived from the region. The node becomes a member once it runs and a member adds it.
@@ -92,7 +98,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
 pub(crate) async fn request_membership(node: node::Node, role: MemberRole) {
     let mut logged = String::new();
     while !node.membership().has(node.replica()) {
-        match node.request_membership(role).await {
+        // The response may take hours. The member that does the work notices if the state transfer stalls.
+        match reporting(node.request_membership(role), REPORT_WAIT_EVERY, || node.job_waits(&WAITS_FOR_MEMBER)).await {
             // A later request would evict that member during its next restart.
             Err(node::OperateError::NamesakeRunning(reason)) => {
                 tracing::warn!(%reason, "this node no longer asks to become a member; stop it, or run `entangle cluster replace`");
@@ -106,14 +113,39 @@ pub(crate) async fn request_membership(node: node::Node, role: MemberRole) {
             _ => {}
         }
         node.job_waits(&logged);
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
     if role == MemberRole::Arbiter && !node.membership().is_arbiter(node.replica()) {
         tracing::warn!("this node is a full member despite --role arbiter; `entangle cluster role` changes that");
     }
 }
 
+/// Calls `report` at intervals until the work has ended.
+async fn reporting<T>(work: impl Future<Output = T>, every: Duration, report: impl Fn()) -> T {
+    let mut work = std::pin::pin!(work);
+    loop {
+        match tokio::time::timeout(every, &mut work).await {
+            Ok(output) => return output,
+            Err(_) => report(),
+        }
+    }
+}
+
 /// An address at which others may reach what listens there.
 pub(super) fn reachable(listen: SocketAddr) -> Option<String> {
     (!listen.ip().is_unspecified() && listen.port() != 0).then(|| listen.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_request_is_reported_and_not_restarted() {
+        let reports = Semaphore::new(0);
+        let work = async { reports.acquire_many(3).await.is_ok() };
+        assert!(reporting(work, Duration::from_millis(1), || reports.add_permits(1)).await);
+    }
 }
