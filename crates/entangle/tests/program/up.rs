@@ -314,7 +314,7 @@ fn the_service_is_started_after_the_enrolment_and_its_failure_is_reported() {
         "#!/bin/sh\necho \"${{0##*/}} $*\" >> {root}/calls\ncase $1 in\n\
          show) echo 'LoadState=loaded\nUser=store\nProtectSystem=strict\nEnvironmentFiles={root}/environment (ignore_errors=yes)\n\
          SupplementaryGroups=tss ssl-cert\nExecStart={{ path=entangle ; argv[]=entangle serve --config {config} ; pid=0 }}' ;;\n\
-         is-active) test ! -e {root}/failed ;;\n-G) echo 7 8 ;;\n\
+         enable) : > {root}/started ;;\nis-active) test -e {root}/started -a ! -e {root}/failed ;;\n-G) echo 7 8 ;;\n\
          -d) shift 7; /bin/mkdir -p \"$1\" ;;\n-D) /bin/cp \"$4\" {root}/drop-in ;;\n\
          --reuid) shift 5; exec \"$@\" ;;\nesac\n"
     );
