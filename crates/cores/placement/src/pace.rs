@@ -1,7 +1,7 @@
 //! The rates of background repair. Each member reads and writes at its own rate, and each link between two regions has a limit.
 //!
 //! A member without a fixed rate uses what clients leave free: it has no limit while there are no requests, and otherwise the
-//! [`Throttle`] holds their latency near what it is without repair.
+//! `Throttle` holds their latency near what it is without repair.
 
 use std::collections::BTreeMap;
 
