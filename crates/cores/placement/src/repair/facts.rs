@@ -32,7 +32,7 @@ pub struct View {
     pub present: Sites,
     /// The members whose files are known.
     pub listed: BTreeSet<ReplicaId>,
-    /// The full members that have been unreachable so briefly that their pieces are expected back.
+    /// The full members that were not listed, but have been away so briefly that their pieces are expected back.
     pub awaited: Vec<ReplicaId>,
     /// The external vaults.
     pub vaults: Vec<VaultView>,
