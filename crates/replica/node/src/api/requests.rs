@@ -72,7 +72,7 @@ pub(super) async fn serve(
         }
         Request::Secure(epoch, reply) => {
             peers::serve(group, Request::settle(epoch, 0).request).await?;
-            let secured = Box::pin(secure::after(group, &group.members.current())).await;
+            let secured = Box::pin(secure::after(group)).await;
             respond(reply, secured.err().map(|error| error.to_string()))
         }
         Request::Backup(request, reply) => respond(reply, Raw(Box::pin(exports.serve_peer(group, &request)).await?)),

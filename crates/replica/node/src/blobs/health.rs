@@ -75,6 +75,8 @@ pub(crate) struct Health {
     /// Held during a sweep of the external vaults.
     pub(crate) sweeping: tokio::sync::Mutex<()>,
     pub(crate) survey: Mutex<Survey>,
+    /// Held by the pass after a change of members. Passes that ran side by side would send the same copies.
+    pub(crate) securing: tokio::sync::Mutex<()>,
     pub(crate) observed: Observed,
     pub(crate) metadata: Mutex<MetadataHealth>,
     /// The generation of the placement rules, and when this node first saw it.
@@ -99,6 +101,7 @@ impl Default for Health {
             drain_totals: Mutex::default(),
             sweeping: tokio::sync::Mutex::default(),
             survey: Mutex::default(),
+            securing: tokio::sync::Mutex::default(),
             observed: Observed::default(),
             metadata: Mutex::default(),
             generation: Mutex::new((0, Instant::now())),

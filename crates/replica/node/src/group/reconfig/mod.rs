@@ -346,7 +346,7 @@ async fn enter(group: &Group, base: Epoch, next: Reconfig) -> Result<Arc<Members
 /// Gives the members of the present epoch the copies that they need.
 async fn secure_epoch(group: &Group, membership: &Membership) -> Result<(), ChangeError> {
     if membership.logic >= catalog::LOGIC_WITH_VAULTS {
-        return Box::pin(secure::after(group, membership)).await;
+        return Box::pin(secure::after(group)).await;
     }
     have_bodies(group, &membership.members, holders_for_change(membership.f, membership.members.len())).await
 }

@@ -1,10 +1,12 @@
 //! Gives the members of the next epoch the copies that they need, before a member leaves and after the epoch has begun.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dace::Membership;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use types::ReplicaId;
 
 use crate::error::{ChangeError, WriteError};
@@ -48,7 +50,27 @@ pub(super) async fn before(group: &Group, next: &[ReplicaId], f: u32) -> Result<
 }
 
 /// After the change: covers writes that were in flight, and a higher `f`. Objects without any copy do not make it fail.
-pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), ChangeError> {
+pub(crate) async fn after(group: &Group) -> Result<(), ChangeError> {
+    for_newest(group.members.subscribe(), |membership| Box::pin(give_copies(group, membership))).await
+}
+
+/// Runs `work` for the present members, and begins again whenever they change. Work for an earlier epoch would write copies
+/// that repair then removes.
+async fn for_newest<W: Future>(
+    mut memberships: watch::Receiver<Arc<Membership>>,
+    work: impl Fn(Arc<Membership>) -> W,
+) -> W::Output {
+    loop {
+        let membership = memberships.borrow_and_update().clone();
+        tokio::select! {
+            biased;
+            output = work(membership) => return output,
+            Ok(()) = memberships.changed() => {}
+        }
+    }
+}
+
+async fn give_copies(group: &Group, membership: Arc<Membership>) -> Result<(), ChangeError> {
     if !membership.has(group.identity.replica) {
         for link in group.links.links_to(&membership.members) {
             if let Ok(problem) = Request::secure(membership.epoch).send(link.as_ref(), DELEGATED_TIMEOUT).await {
@@ -57,7 +79,8 @@ pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), 
         }
         return Err(ChangeError::Unsecured("no member responded".to_owned()));
     }
-    let findings = pass(group, membership, &Purpose::Members(membership.holders(), membership.f, Vec::new())).await?;
+    let _turn = group.blobs.health.securing.lock().await;
+    let findings = pass(group, &membership, &Purpose::Members(membership.holders(), membership.f, Vec::new())).await?;
     if findings.report.under_replicated == 0 { Ok(()) } else { Err(ChangeError::Unsecured(findings.summary())) }
 }
 
@@ -90,5 +113,40 @@ async fn pass(group: &Group, membership: &Membership, purpose: &Purpose) -> Resu
             Err(error @ PassError::Outdated(_)) => return Err(ChangeError::Unsecured(error.to_string())),
             _ => tokio::time::sleep(Duration::from_millis(500)).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use types::Epoch;
+
+    use super::*;
+
+    fn membership(epoch: u32) -> Arc<Membership> {
+        let members = (1..=epoch).map(ReplicaId).collect();
+        Arc::new(Membership { epoch: Epoch(epoch), members, f: 0, logic: 1, entry: None, arbiters: Vec::new() })
+    }
+
+    #[test]
+    fn work_for_an_earlier_epoch_is_dropped_and_begins_again() {
+        let (epochs, memberships) = watch::channel(membership(2));
+        let begun = Mutex::new(Vec::new());
+        let mut work = Box::pin(for_newest(memberships, |membership| {
+            begun.lock().push(membership.members.len());
+            async move {
+                if membership.members.len() < 5 {
+                    std::future::pending::<()>().await;
+                }
+                membership.members.len()
+            }
+        }));
+        assert_eq!(work.as_mut().now_or_never(), None);
+        epochs.send_replace(membership(3));
+        assert_eq!(work.as_mut().now_or_never(), None);
+        epochs.send_replace(membership(4));
+        epochs.send_replace(membership(5));
+        assert_eq!(work.now_or_never(), Some(5));
+        assert_eq!(*begun.lock(), [2, 3, 5]);
     }
 }
