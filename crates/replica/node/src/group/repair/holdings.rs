@@ -1,6 +1,7 @@
 //! Finds the prefixes whose records may no longer hold, without a scan of the catalog or a listing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
@@ -156,11 +157,16 @@ pub(super) fn excused(group: &Group) -> Vec<ReplicaId> {
 }
 
 /// The holders that a listing has missed, and that have been away so briefly that their pieces are expected back.
-pub(super) fn awaited(group: &Group, membership: &Membership, listed: &BTreeSet<ReplicaId>) -> Vec<ReplicaId> {
+pub(super) fn awaited(
+    group: &Group,
+    membership: &Membership,
+    prefixes: RangeInclusive<u8>,
+    listed: &BTreeSet<ReplicaId>,
+) -> Vec<ReplicaId> {
     let (health, after) = (&group.blobs.health, group.host.config.storage.repair_after);
     let absent = health.absent.lock().clone();
     let failed = membership.members.iter().copied().filter(|id| !listed.contains(id) && membership.is_holder(*id));
-    health.unlisted.lock().note(failed, &absent, Instant::now(), after)
+    health.unlisted.lock().note(prefixes, failed, &absent, Instant::now(), after)
 }
 
 /// How full the members are, by the last report and their pulses. A node that is about to join is taken to be like the others.

@@ -163,7 +163,11 @@ impl Inventories<'_> {
 
         let has_lasted =
             |time: Duration| roster.since.plus_ns(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)) < now;
-        let awaited = if purpose.is_background() { holdings::awaited(group, &membership, &listed) } else { Vec::new() };
+        let awaited = if purpose.is_background() {
+            holdings::awaited(group, &membership, first..=last, &listed)
+        } else {
+            Vec::new()
+        };
         let view = View {
             balance: self.balance.clone().unwrap_or_else(|| holdings::balance(group, &roster.sites, &listed)),
             is_complete: membership.members.iter().all(|member| listed.contains(member))
