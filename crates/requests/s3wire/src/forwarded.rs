@@ -2,8 +2,7 @@
 
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::{Extensions, HeaderName, HeaderValue};
@@ -46,20 +45,21 @@ impl Arrived {
     }
 }
 
-/// The last time in which a member received nothing from a gateway or a node.
+/// Tells the requests in progress when a member has received nothing from a gateway or a node. The requests that began
+/// since the last silence share one cell, which the next silence fills.
 #[derive(Clone, Debug, Default)]
-pub struct LinkSilence(Arc<Mutex<Option<Range<Instant>>>>);
+pub struct LinkSilence(Arc<Mutex<Arc<OnceLock<Instant>>>>);
 
 impl LinkSilence {
     /// Notes that the link has been silent from `since` until now.
     pub fn note(&self, since: Instant) {
-        *self.0.lock() = Some(since..Instant::now());
+        std::mem::take(&mut *self.0.lock()).get_or_init(|| since);
     }
 
     /// For a request whose head has just crossed the link.
     #[must_use]
     pub fn watch(&self) -> SilenceWatch {
-        SilenceWatch { link: self.clone(), began: Instant::now() }
+        SilenceWatch { silent_since: self.0.lock().clone(), began: Instant::now() }
     }
 }
 
@@ -67,16 +67,15 @@ impl LinkSilence {
 /// while its client gives up, and the member must not take that wait for a slow client.
 #[derive(Clone, Debug)]
 pub struct SilenceWatch {
-    link: LinkSilence,
+    silent_since: Arc<OnceLock<Instant>>,
     began: Instant,
 }
 
 impl SilenceWatch {
-    /// The time since the link last fell silent during the request, if it did.
+    /// The time since the link first fell silent during the request, if it did.
     #[must_use]
     pub fn since_silence(&self) -> Option<Duration> {
-        let silence = self.link.0.lock().clone()?;
-        (silence.end > self.began).then(|| silence.start.max(self.began).elapsed())
+        self.silent_since.get().map(|since| self.began.max(*since).elapsed())
     }
 }
 
@@ -132,6 +131,18 @@ impl Forwarded {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_is_dated_from_the_first_silence_that_it_meets() {
+        let (link, ago) = (LinkSilence::default(), |seconds| Arrived::ago(Duration::from_secs(seconds)).0);
+        link.note(ago(9));
+        let (watch, first) = (SilenceWatch { began: ago(8), ..link.watch() }, ago(5));
+        assert_eq!(watch.since_silence(), None);
+        link.note(first);
+        link.note(Instant::now());
+        assert!(Some(first.elapsed()) <= watch.since_silence());
+        assert_eq!(link.watch().since_silence(), None);
+    }
 
     #[test]
     fn the_header_round_trips_and_defaults_to_distrust() {
