@@ -80,7 +80,8 @@ class Applications:
     def stop(self) -> None:
         self._stop.set()
         for thread in self._threads:
-            thread.join()
+            thread.join(300)
+            assert not thread.is_alive(), "an application still repeats a failing request"
         if self._failure:
             raise self._failure
 
@@ -138,6 +139,8 @@ class Applications:
                 if error.response["ResponseMetadata"]["HTTPStatusCode"] < 500:
                     raise
                 self._failed(error.response["Error"]["Code"], error)
+            except botocore.exceptions.FlexibleChecksumError:
+                raise
             except botocore.exceptions.BotoCoreError as error:
                 self._failed(type(error).__name__, error)
             time.sleep(1)
@@ -165,7 +168,10 @@ class Applications:
         while (done := self.rclone("sync", folder, remote)).returncode:
             self._failed("rclone", done.stderr[-500:])
             time.sleep(1)
-        done = self.rclone("check", "--download", folder, remote)
+        done = self.rclone("check", "--download", "--combined", "-", folder, remote)
+        # `=` marks an equal file, and `!` one that could not be read.
+        wrong = [line for line in done.stdout.splitlines() if line[0] not in "=!"]
+        assert not wrong or self.expect_loss.is_set(), f"the mirrored folder differs: {wrong}"
         self._seen.read_bytes += sum(file.stat().st_size for file in folder.iterdir())
         if done.returncode:
             self._failed("rclone check", done.stderr[-500:])

@@ -22,6 +22,7 @@ from .team import ARCHIVE, DISKS, PHOTOS, REGIONS, Team
 ROW_BYTES = 600
 JOURNAL_BYTES = 128 << 20
 FILLER_BYTES = 8 << 20
+REPAIR_AFTER_S = 600
 DROP_INS = "/etc/systemd/system/entangle.service.d"
 
 
@@ -173,16 +174,19 @@ def reboot_each_host(team: Team) -> Change:
 
 def site_is_down(team: Team) -> Change:
     """The full size outlasts `repair.after`, so the other sites rebuild the missing copies."""
-    name, ends = "node-3", time.monotonic() + team.size.outage_s
+    name, ends, is_rebuilt = "node-3", time.monotonic() + team.size.outage_s, team.size.outage_s > REPAIR_AFTER_S
     held = team.site(name).used_by_disks()
     team.site(name).cut_power()
     team.expect_problem(f"{name} is unreachable", tolerates=0)
     moved = write(team, "outage", 0.05)
     team.check_objects()
     time.sleep(max(0, ends - time.monotonic()))
+    if is_rebuilt:
+        large, others = team.stored(large=True), team.network.running()
+        until("both other sites have every large object", lambda: all(site.used_by_disks() >= large for site in others), team.size.patience_s, 2)
     team.expect_problem(f"{name} is unreachable", tolerates=0)
     team.boot(name)
-    return Change(moved + (held if team.size.outage_s > 600 else 0), scanned=rows(team), starts=1)
+    return Change(moved + (held if is_rebuilt else 0), scanned=rows(team), starts=1)
 
 
 def disk_is_lost(team: Team) -> Change:
@@ -324,6 +328,7 @@ def everything_is_lost(team: Team) -> Change:
     """The writes since the backup come back from the copy in the other store."""
     deployment, applications = team.deployment, team.applications
     team.run(f"rm {KIT} && ssh node-1.example.org entangle kit write {KIT} && scp node-1.example.org:{KIT} .")
+    backed_up = dict(applications.acknowledged)
     team.run("entangle backup schedule run --wait")
     applications.wait_for_progress()
     copied = dict(applications.acknowledged)
@@ -342,6 +347,7 @@ def everything_is_lost(team: Team) -> Change:
     team.run("systemctl start haproxy")
     team.run("scp node-1.example.org:/var/lib/entangle/data-keys/policy keys/")
     team.wait_for(f"entangle status --check --endpoint {ENDPOINT} >/dev/null")
+    team.cluster.compare(clients.BUCKET, backed_up, clients.PREFIX, may_have_more=True)
     fetch_lost_writes(team, copied)
     # The members join one by one. Each large body gets a second and a third copy, the copies are spread twice, and then it is coded.
     return Change(len(team.members) * state(team) + 5 * team.stored(large=True), rewritten=team.stored(large=True))

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import time
 from typing import Any, NamedTuple
 
 from deployment import CLUSTER_FILE, Deployment
@@ -19,6 +20,8 @@ ARCHIVE, PHOTOS = "archive", "photos"
 # A node leaves 256 MiB of a disk free, and repair and moves a little more. The rest is for what the applications write during the short form.
 DISK_OVERHEAD = 520 << 20
 SAMPLE, LAST_SAMPLE = 500, 20_000
+# The time that a member may need to take a report of repair into its health.
+REPORT_DELAY_S = 15
 
 
 class Size(NamedTuple):
@@ -111,10 +114,16 @@ class Team:
 
     def wait_until_settled(self) -> None:
         """Until every member reports a healthy cluster, and repair has no work in its queue."""
+        agreed_at = dict.fromkeys(self.members, time.monotonic())
 
         def is_settled() -> bool:
-            for name in self.members:
-                status = self.deployment.api(name, "status")
+            statuses = {name: self.deployment.api(name, "status") for name in self.members}
+            for name, status in statuses.items():
+                if status["health"]["cluster"]["state"] != "healthy" or not status.get("repair_queue", {}).get("repair_bytes"):
+                    agreed_at[name] = time.monotonic()
+                elif time.monotonic() - agreed_at[name] > REPORT_DELAY_S:
+                    raise RuntimeError(f"{name} reports a healthy cluster while copies are missing: {status['repair_queue']}")
+            for name, status in statuses.items():
                 health = status["health"]
                 assert (health["reachable"], health["cluster"]["state"]) == (len(self.members), "healthy"), (name, health["cluster"])
                 assert health["cluster"]["tolerates"]["members"] == (len(self.members) - 1) // 2, (name, health["cluster"])
@@ -169,4 +178,7 @@ class Team:
     def check_health_was_true(self) -> None:
         """A scrub reads every copy. It would write those that a healthy cluster lacks."""
         output = self.run("entangle scrub")
-        assert "0 copies damaged, 0 written" in output and "0 damaged, 0 repaired" in output, "the cluster was not as healthy as it said"
+        assert ": 0 copies damaged, 0 written" in output and ": 0 damaged, 0 repaired" in output, "the cluster was not as healthy as it said"
+        checked = int(re.search(r"Checked ([\d,]+) large bodies", output)[1].replace(",", ""))
+        large = sum(stored.size > objects.INLINE_LIMIT for contents in self.buckets.values() for stored in contents.values())
+        assert checked >= large, f"the scrub has checked {checked} of {large} large objects"
