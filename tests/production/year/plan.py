@@ -27,17 +27,15 @@ class Step(NamedTuple):
     run: Callable[[Team], Change]
     # Whether an application may get an error that its client's own retries do not hide.
     may_fail_requests: bool = False
-    # Whether a client then recomputes the whole ledger, which takes minutes. After the other steps, only the scrub checks it.
-    verifies_ledger: bool = False
 
 
 STEPS = (
     Step("growth on the previous release", steps.grow),
-    Step("the upgrade", steps.upgrade, verifies_ledger=True),
+    Step("the upgrade", steps.upgrade),
     Step("the cluster file and scheduled backups", steps.adopt_cluster_file),
     Step("copies in another store", steps.start_copies),
     Step("a reboot of each host", steps.reboot_each_host),
-    Step("a site is down", steps.site_is_down, may_fail_requests=True, verifies_ledger=True),
+    Step("a site is down", steps.site_is_down, may_fail_requests=True),
     Step("a lost disk", steps.disk_is_lost),
     Step("disks fill and are emptied", steps.disks_fill, may_fail_requests=True),
     Step("a new disk", steps.disk_is_added),
@@ -45,9 +43,9 @@ STEPS = (
     Step("a fifth member", steps.member_is_added),
     Step("a change of code", steps.code_is_changed),
     Step("a mass deletion and its rollback", steps.deletion_is_rolled_back),
-    Step("a rotation of keys", steps.keys_are_rotated, verifies_ledger=True),
+    Step("a rotation of keys", steps.keys_are_rotated),
     Step("a lost host", steps.host_is_lost, may_fail_requests=True),
-    Step("the loss of everything", steps.everything_is_lost, may_fail_requests=True, verifies_ledger=True),
+    Step("the loss of everything", steps.everything_is_lost, may_fail_requests=True),
 )
 
 
@@ -108,8 +106,6 @@ def take(team: Team, step: Step) -> str:
         team.check_health_was_true()
         objects_checked = pool.submit(team.check_objects)
         team.check_receipts()
-        if step.verifies_ledger:
-            team.run("entangle ledger verify --policy keys/policy >/dev/null")
         if team.is_copied:
             team.check_copies()
         objects_checked.result()

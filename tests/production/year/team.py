@@ -163,7 +163,7 @@ class Team:
             self.other_store.read(f"{bucket}-copy", contents, objects.sample(contents, SAMPLE // 5))
 
     def check_receipts(self) -> None:
-        """The oldest and the newest object get a receipt, and all earlier receipts still verify."""
+        """The oldest and the newest object get a receipt, all earlier receipts still verify, and so does the whole ledger."""
         # The first year begins with a release that has only these names for the trust file.
         trust_file = f"receipts/{len(self.receipts)}.trust"
         self.run(f"mkdir -p receipts && entangle ledger policy --from keys/policy --out {trust_file} && cp {trust_file} keys/policy")
@@ -173,7 +173,8 @@ class Team:
             self.receipts.append((receipt, trust_file))
         for receipt, trusted in self.receipts:
             self.deployment.balancer.run("entangle", "receipt", "verify", receipt, "--policy", trusted, directory=self.deployment.shell.directory)
-        print(f"ok: {len(self.receipts)} receipts are verified")
+        self.run("entangle ledger verify --policy keys/policy >/dev/null")
+        print(f"ok: {len(self.receipts)} receipts and the ledger are verified")
 
     def check_health_was_true(self) -> None:
         """A scrub reads every copy. It would write those that a healthy cluster lacks."""
