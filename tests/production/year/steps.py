@@ -280,18 +280,22 @@ def delete(team: Team, bucket: str, keys: list[str]) -> None:
 
 def deletion_is_rolled_back(team: Team) -> Change:
     """A quarter of each bucket. The copy follows both the deletion and the rollback."""
-    changed = 0
+    changed = tiny_bytes = 0
     for bucket, contents in team.buckets.items():
         team.run(f"entangle snapshot create s3://{bucket} nightly")
         doomed = [key for key in contents if key.startswith("first/1/")]
         delete(team, bucket, doomed)
         team.cluster.compare(bucket, {}, "first/1/")
         changed += len(doomed)
+        tiny_bytes += sum(contents[key].size for key in doomed if contents[key].size <= objects.TINY)
     team.run(f"entangle replication check s3://{PHOTOS}")
     team.other_store.compare(f"{PHOTOS}-copy", {}, "first/1/")
     for bucket in team.buckets:
         team.run(f"entangle snapshot rollback s3://{bucket} nightly --yes --wait")
-    return Change(2 * changed * ROW_BYTES * (len(team.members) - 1))
+    # Only keys are sent, but each member writes rows. The deletion keeps the version for the snapshot, in a history row and a hold.
+    # The rollback writes a version, a copy of a tiny body and a mark. With its entry in the ledger, each is about twice an object's rows.
+    rewritten = len(team.members) * (4 * changed * ROW_BYTES + tiny_bytes)
+    return Change(2 * changed * ROW_BYTES * (len(team.members) - 1), rewritten)
 
 
 def keys_are_rotated(team: Team) -> Change:
