@@ -40,7 +40,8 @@ esac
 
 as_root=()
 if ((EUID != 0)); then as_root=(sudo); fi
-if [[ ! -x ${CHROMIUM:-/usr/bin/chromium} ]] || ! command -v rclone >/dev/null; then
+# The checks of the layout depend on the font: with a wider one, the menu wraps on a phone.
+if [[ ! -x ${CHROMIUM:-/usr/bin/chromium} || -z $(fc-list Inter 2>/dev/null) ]] || ! command -v rclone >/dev/null; then
     "${as_root[@]}" apt-get update -qq
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-inter rclone </dev/null
 fi
