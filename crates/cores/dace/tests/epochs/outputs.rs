@@ -45,7 +45,7 @@ impl Cluster {
             Output::ReadContended { read } | Output::LeasedContended { read } | Output::ReadAgain { read } => {
                 node.again.push((epoch, read));
             }
-            // Whoever counts them by slot must find none left over.
+            // A driver counts the pending commands by slot, so each must be reported once and settled once.
             Output::Pends { id, .. } => assert!(node.pending.insert((epoch, id)), "{id} pends at r{r} already"),
             Output::Settles { id, .. } => assert!(node.pending.remove(&(epoch, id)), "{id} did not pend at r{r}"),
             Output::Void { id } => {
