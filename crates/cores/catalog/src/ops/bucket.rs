@@ -9,10 +9,10 @@ use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
 
-use super::{configure, history, import, new_task, notify, retained, routes};
+use super::{configure, history, import, new_task, notify, outbox, retained, routes};
 use crate::context::{Run, Stop, bodies, bucket_row};
 use crate::draft::Draft;
-use crate::logic::LOGIC_WITH_KEPT_COPIES;
+use crate::logic::{LOGIC_WITH_KEPT_COPIES, LOGIC_WITH_ROOT_RECOVERY};
 use crate::query;
 use crate::rows::{BucketRow, TaskKind, key};
 
@@ -44,6 +44,10 @@ pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> R
     drop_uploads(&mut run.draft, &op.bucket, COMMAND_ROWS_MAX)?;
     let keeps_limits = retained::keeps_limits(run, &op.bucket, row.quota)?;
     retained::retain_if_possible(run, &op.bucket, row.quota, keeps_limits)?;
+    if run.command.logic >= LOGIC_WITH_ROOT_RECOVERY {
+        // The bucket's former owners keep its row, and perhaps a spare copy. Only the row names them.
+        outbox::publish_bucket(run, &op.bucket)?;
+    }
     routes::release(run, &op.bucket, &row, keeps_limits)?;
     remove_rows(run, &op.bucket, &row)?;
     Ok(Outcome::Done)

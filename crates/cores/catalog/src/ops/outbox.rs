@@ -23,7 +23,7 @@ pub(crate) fn publish(run: &mut Run<'_>, subject: &Subject) -> Result<(), Stop> 
     Ok(())
 }
 
-/// The same for a bucket whose task has ended. The bucket must still have its row.
+/// The same for a bucket whose task has ended, or that is being deleted. The bucket must still have its row.
 pub(super) fn publish_bucket(run: &mut Run<'_>, bucket: &str) -> Result<(), ReadError> {
     let subject = Subject::Bucket(bucket.to_owned());
     let recipients = groups::recipients(&run.draft, &subject)?;

@@ -465,6 +465,25 @@ fn a_spare_copy_loses_erased_keys_and_goes_with_its_bucket() {
 }
 
 #[test]
+fn a_former_owner_forgets_a_bucket_that_the_root_has_deleted() {
+    let mut cluster = Cluster::with_object();
+    cluster.done(ROOT, put_location("first", &[ROOT], 1));
+    cluster.move_to("first");
+    cluster.at(ROOT).delete("key", None);
+    cluster.done(ROOT, ops::delete_bucket(BUCKET));
+    cluster.settle();
+    assert!(!cluster.stores(EU, "key"), "the spare copy has outlived its bucket");
+
+    // A restored root must not get the bucket back from a group that is newer than its backup.
+    let backup = cluster.state(ROOT).clone();
+    cluster.done(ROOT, ops::put_key("later"));
+    cluster.sync_all();
+    cluster.restore(ROOT, backup);
+    cluster.settle();
+    assert_eq!([ROOT, EU].map(|group| cluster.bucket(group, BUCKET)), [None, None]);
+}
+
+#[test]
 fn before_cluster_version_8_a_source_deletes_its_rows_at_once() {
     let mut cluster = Cluster::with_object();
     cluster.worlds.iter_mut().for_each(|world| world.logic = 7);
