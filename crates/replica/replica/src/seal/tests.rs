@@ -1,3 +1,5 @@
+//! Tests of the sealer.
+
 use core::ops::ControlFlow;
 
 use store::disk::MemDisk;
