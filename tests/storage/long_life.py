@@ -22,7 +22,8 @@ from harness import nodes, polling
 from harness.polling import eventually, until
 from harness.signing import Account, Connection
 
-FAST = ["--ledger-segment", "512", "--repair-interval", "2s", "--repair-grace", "2s", "--disk-cache", "0"]
+SEGMENT = 512
+FAST = ["--ledger-segment", str(SEGMENT), "--repair-interval", "2s", "--repair-grace", "2s", "--disk-cache", "0"]
 MIB = 1 << 20
 REPOSITORY = ["repository", "--key-file", "backup.key"]
 
@@ -218,7 +219,11 @@ def single(cluster):
     serve()
     put(cluster, "/box", b"")
     archive_all(cluster)
-    objects = fill(cluster, "medium", 400, 100_000) | fill(cluster, "large", 1, 5 * MIB) | put(cluster, "/box/Qz7-named-Xw", b"x")
+    objects = fill(cluster, "medium", 400, 100_000) | fill(cluster, "large", 1, 5 * MIB)
+    # The node would repair the named entry from the archive if its segment filled up.
+    while cluster.json("ledger", "checkpoint")["size"] % SEGMENT > SEGMENT // 2:
+        fill(cluster, "padding", 50, 1)
+    objects |= put(cluster, "/box/Qz7-named-Xw", b"x")
     cluster.run("backup", "--to", *REPOSITORY)
     cluster.stop("n0")
     cluster.run("backup", "--data", "n0", "--to", "file.backup")
