@@ -26,7 +26,8 @@ GATEWAY_KINDS = {"gateway-put": (PUT, "/bench/"), "gateway-get": ([], "/bench/")
 TASK = re.compile(r"5tokio7runtime4task3raw4poll")
 # The mangled name of the request pipeline, which the threads of the mesh never run.
 SERVING = "8frontend8pipeline"
-ALLOCATE = re.compile(r"mi_(malloc|zalloc|realloc)")
+# Small allocations go to the functions that take their size in words, such as `mi_wmalloc_small`.
+ALLOCATE = re.compile(r"mi_w?(malloc|zalloc|realloc)")
 DUMP_FLAGS = ["--separate-threads=yes", "--demangle=no", "--compress-strings=no", "--compress-pos=no"]
 
 
