@@ -18,6 +18,7 @@ mod collection;
 mod cosigned;
 mod disks;
 mod distance;
+mod duty;
 mod echo;
 mod encryption;
 mod erase;

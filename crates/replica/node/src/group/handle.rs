@@ -115,7 +115,7 @@ impl Group {
         let demand = Demand::new(move || told.tell(Event::LedgerAwaited));
         let ledger =
             Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log, demand)?);
-        let duty = Arc::new(Duty::new(replica, members.clone(), readiness.clone()));
+        let duty = Arc::new(Duty::new(replica, members.clone(), links.clone(), readiness.clone()));
         let autopilot = Autopilot::new(
             &host.config,
             identity.replica,

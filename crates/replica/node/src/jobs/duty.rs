@@ -64,13 +64,19 @@ async fn ask(group: &Group, member: ReplicaId, cluster_version: u32) -> Option<F
     if member == group.identity.replica {
         return Some(own_fitness(group));
     }
-    if cluster_version < LOGIC_WITH_FITNESS || group.members.is_suspected(member) {
+    if cluster_version < LOGIC_WITH_FITNESS || !group.duty.is_present(member) {
         return None;
     }
     let Some(link) = group.links.link_to(member) else { return Some(Fitness::CannotWrite) };
     let request = Request::fitness();
     tokio::select! {
         asked = request.send(link.as_ref(), RESPONSE_TIMEOUT) => Some(asked.unwrap_or(Fitness::CannotWrite)),
-        () = group.links.lost(member) => None,
+        () = until_absent(group, member) => None,
+    }
+}
+
+async fn until_absent(group: &Group, member: ReplicaId) {
+    while group.duty.is_present(member) {
+        tokio::time::sleep(UNREADY_POLL_INTERVAL).await;
     }
 }
