@@ -15,11 +15,13 @@ async fn a_silent_member_keeps_its_jobs_for_five_seconds() {
     let (second, began) = (group.node(2), Instant::now());
     until(async || second.is_present(FIRST) && second.member_on_duty() == Some(FIRST)).await;
 
-    group.net.cut_off(1);
+    group.net.cut(1, 2);
+    group.net.cut(1, 3);
     until(async || second.member_on_duty() == Some(ReplicaId(2))).await;
     assert!(began.elapsed() >= Duration::from_secs(5), "the jobs moved after {:?}", began.elapsed());
 
-    group.net.heal(1);
+    group.net.mend(1, 2);
+    group.net.mend(1, 3);
     until(async || second.member_on_duty() == Some(FIRST)).await;
     group.stop().await;
 }
