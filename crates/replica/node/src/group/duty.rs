@@ -26,7 +26,7 @@ pub(crate) struct Duty {
     members: Arc<Members>,
     links: Arc<Links>,
     readiness: Arc<PublishedReadiness>,
-    /// A member that was not asked yet is absent. It keeps its turn until it is asked, so that a restart moves no job.
+    /// A member that was not asked yet has no entry. It keeps its turn until it is asked, so that a restart moves no job.
     reported: ArcSwap<BTreeMap<ReplicaId, Fitness>>,
 }
 
