@@ -2,14 +2,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ledger::SignedCheckpoint;
+use node::keys::Keys;
+use node::stopped::{GROUP, REPLICA, open_disk};
 use node::{Node, StartError};
 use recovery::backup::{BackupError, backup, restore};
 use recovery::verify::verify;
+use store::journal::{Journal, JournalOptions};
 use tempfile::{TempDir, tempdir};
 use testkit::disk::{copy_folder, files};
 use testkit::requests;
+use tokio::time::timeout;
 
 use crate::filled;
 use crate::filled::{Dump, check_receipts, config, dump, dump_node, fill, fingerprint, go_on, keys};
@@ -84,6 +89,37 @@ async fn everything_comes_back_and_the_log_goes_on() {
     let again = folder.path().join("again.entangle");
     backup(&restored, &keys, &again, &mut |_| {}).unwrap();
     restore(&again, &folder.path().join("twice"), &keys, &mut |_| {}).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_node_trims_its_journal_after_a_single_write() {
+    let folder = tempdir().unwrap();
+    let [data, file, restored] = ["data", "file", "restored"].map(|name| folder.path().join(name));
+    let source = Node::start(config(&data)).unwrap();
+    requests::create_bucket(&source, "plain").await;
+    let cluster = source.cluster();
+    source.shutdown().await;
+    drop(source);
+    let keys = keys(&data);
+    backup(&data, &keys, &file, &mut |_| {}).unwrap();
+    // The restore must come after the clock ceiling of the source, as it does outside tests.
+    tokio::time::sleep(Duration::from_nanos(2 * types::limits::CLOCK_CEILING_NS)).await;
+    restore(&file, &restored, &keys, &mut |_| {}).unwrap();
+    let cut = {
+        let (disk, signer) = (open_disk(restored.join("journal")).unwrap(), Keys::open(&keys, false).unwrap().node);
+        let (journal, _) = Journal::open(disk, JournalOptions::new(cluster, REPLICA), signer).unwrap();
+        dace::Base::cut_of(&journal.base(GROUP).unwrap().bytes).unwrap()
+    };
+
+    let settings = node::NodeConfig { keys, first_checkpoint_after: Duration::ZERO, ..config(&restored) };
+    let node = Node::start(settings).unwrap();
+    requests::put(&node, "plain", "after", b"the restore").await;
+    let stopped = timeout(Duration::from_secs(2), node.failed()).await;
+    assert!(stopped.is_err(), "{stopped:?}");
+    assert_eq!(requests::read(&node, "plain", "after").await.unwrap(), b"the restore");
+    node.shutdown().await;
+    // This fails even on a machine that is too slow to reach the trim in time.
+    assert_eq!(cut, cut.tick_end());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -237,7 +237,9 @@ impl Sequencer for SealedState<'_> {
             (last, begun) = (self.at, changed);
             (self.at, id.counter) = (self.at.next(), id.counter + 1);
         }
-        if let Some(block) = executor.close(epoch, last) {
+        // The consensus relies on a cut being the end of a tick, unless an epoch ends there.
+        let cut = if begun.is_some() { last } else { last.tick_end() };
+        if let Some(block) = executor.close(epoch, cut) {
             self.sealer.seal(&block).map_err(StartError::from)?;
         }
         self.sealer.checkpoint().map_err(StartError::from)?;
